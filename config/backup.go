@@ -104,6 +104,29 @@ func parseBackupWindow(text string) (time.Duration, error) {
 	return ParseDuration(text)
 }
 
+// LongestRetention returns the age up to which a scheduled backup may be needed. The one that the window begins with is
+// older than Keep, by up to the time between two backups.
+func (b Backup) LongestRetention(now time.Time) time.Duration {
+	const day = 24 * time.Hour
+	var longestGap time.Duration
+	if schedule, _ := b.CronSchedule(); schedule != nil {
+		previous := schedule.Next(now)
+		for range 100 {
+			next := schedule.Next(previous)
+			longestGap, previous = max(longestGap, next.Sub(previous)), next
+		}
+	}
+
+	longest := b.Keep + longestGap
+	if b.KeepWeekly > 0 {
+		longest = max(longest, time.Duration(b.KeepWeekly+1)*7*day)
+	}
+	if b.KeepMonthly > 0 {
+		longest = max(longest, time.Duration(b.KeepMonthly+1)*31*day)
+	}
+	return longest
+}
+
 // FormatKeep spells a value of backup.keep as an operator would.
 func FormatKeep(keep time.Duration) string {
 	if keep%day == 0 {

@@ -131,7 +131,12 @@ func (r *Repository) deleteData(ctx context.Context, dir string) error {
 			return err
 		}
 	}
-	return r.store.DeleteUnfinished(ctx, dir)
+	return r.deleteUnfinished(ctx, dir)
+}
+
+// deleteUnfinished removes what killed uploads have left in a backup's directory.
+func (r *Repository) deleteUnfinished(ctx context.Context, dir string) error {
+	return r.store.DeleteUnfinished(ctx, dir, archiveName, encryptedName)
 }
 
 func (r *Repository) deleteMarkers(ctx context.Context, markers map[string]marker) error {
@@ -172,7 +177,7 @@ func (r *Repository) removeLeftoversIn(ctx context.Context, dir string, objects 
 		return err
 	}
 	if current.has(manifestName) {
-		err = r.store.DeleteUnfinished(ctx, dir)
+		err = r.deleteUnfinished(ctx, dir)
 	} else {
 		err = r.deleteData(ctx, dir)
 	}

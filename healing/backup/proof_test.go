@@ -74,7 +74,7 @@ func TestFullStore(t *testing.T) {
 		}
 
 		_ = os.WriteFile(f.disk+"/filler", make([]byte, 12<<20), 0o600)
-		if err := r.CheckWritable(t.Context()); err == nil {
+		if _, err := r.Probe(t.Context()); err == nil {
 			t.Error("a full store is writable")
 		}
 		requireUnpacks(t, b, small)

@@ -17,7 +17,7 @@ func (r *Repository) RecoverUpload(ctx context.Context, id string) (complete *Ba
 		if complete, err = r.load(ctx, id); err != nil {
 			return nil, err
 		}
-		err = r.store.DeleteUnfinished(ctx, id)
+		err = r.deleteUnfinished(ctx, id)
 	} else {
 		err = r.deleteData(ctx, id)
 	}

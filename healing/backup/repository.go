@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"runtime"
 	"strings"
@@ -61,16 +60,5 @@ func (r *Repository) threads() int {
 // Encrypts reports whether what the repository stores is encrypted with age.
 func (r *Repository) Encrypts() bool { return len(r.recipients) > 0 }
 
-// CheckWritable writes and deletes a small object, so that an unusable store is found before anything is cloned.
-func (r *Repository) CheckWritable(ctx context.Context) error {
-	const text = "resilver checks that it can write here. This file can be deleted.\n"
-	name := "probe-" + rand.Text()
-	err := r.store.Create(ctx, name, strings.NewReader(text), int64(len(text)))
-	if err == nil {
-		err = r.store.Delete(ctx, name)
-	}
-	if err != nil {
-		return fmt.Errorf("the backup store is not writable: %w", err)
-	}
-	return nil
-}
+// Probe tries all that backups need from the store, so that an unusable one is found before anything is cloned.
+func (r *Repository) Probe(ctx context.Context) (store.ProbeResult, error) { return r.store.Probe(ctx) }

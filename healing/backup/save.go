@@ -164,7 +164,7 @@ func (b *Backup) discard(ctx context.Context, failure error) bool {
 		return r.store.Delete(ctx, b.dir+"/"+manifestName) == nil && r.deleteData(ctx, b.dir) == nil
 	}
 	// If the name was taken, what is unfinished belongs to the process that took it.
-	if !errors.Is(failure, fs.ErrExist) && r.store.DeleteUnfinished(ctx, b.dir) != nil {
+	if !errors.Is(failure, fs.ErrExist) && r.deleteUnfinished(ctx, b.dir) != nil {
 		return false
 	}
 	// An archive that is there now may be another process's, so it is left to Expire.

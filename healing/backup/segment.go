@@ -173,9 +173,12 @@ func (t *Timeline) Refresh(ctx context.Context) error {
 		return nil
 	}
 	if t.Last.Number > 0 {
-		if _, err := t.Segment(ctx, t.Last.Number); err != nil {
+		// On a store without conditional writes, a late request may have replaced it.
+		stored, err := t.Segment(ctx, t.Last.Number)
+		if err != nil {
 			return err
 		}
+		t.Last = stored
 	}
 	for {
 		next, err := t.readSegment(ctx, t.Last.Number+1)

@@ -72,7 +72,9 @@ func testRoundTrip(t *testing.T, f fixture) {
 	plain.Age.AllowPlaintext = true // the encrypted backup may come first
 	for id, cfg := range map[string]config.Backup{"plain": plain, "age": withAge(t, f.cfg)} {
 		r := open(t, cfg)
-		must(t, r.CheckWritable(t.Context()))
+		if _, err := r.Probe(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 		m := scheduled(id, 0)
 		m.Events = []state.Event{{Schema: "shop", Name: "raise_salaries"}}
 		location := save(t, r, data, m).Location()
@@ -282,7 +284,7 @@ func requireUnusable(t *testing.T, cfg config.Backup, saved *Backup, data string
 	b := &Backup{Manifest: saved.Manifest, repo: r, dir: saved.dir}
 	var calls sync.WaitGroup
 	for name, call := range map[string]func() error{
-		"CheckWritable": func() error { return r.CheckWritable(ctx) },
+		"Probe":         func() error { _, err := r.Probe(ctx); return err },
 		"Save":          func() error { _, err := r.Save(ctx, data, scheduled("other", 0), nil); return err },
 		"List":          func() error { _, err := List(ctx, cfg); return err },
 		"Find":          func() error { _, err := Find(ctx, cfg, b.ID); return err },

@@ -3,8 +3,10 @@ package backup
 import (
 	"context"
 	"fmt"
+	"io/fs"
 	"slices"
 
+	"resilver/healing/backup/store"
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/state"
 )
@@ -72,7 +74,15 @@ func (t *TimelineInfo) start() Segment {
 // StartTimeline creates a timeline without segments. The error is fs.ErrExist if its number is taken.
 func (r *Repository) StartTimeline(ctx context.Context, info TimelineInfo) (*Timeline, error) {
 	info.Version = timelineVersion
-	if err := r.createJSON(ctx, info.dir()+"/"+timelineName, info); err != nil {
+	// The number is also taken if only segments are left, or if the store would overwrite timeline.json.
+	taken, err := r.store.List(ctx, store.Range{Prefix: info.dir() + "/", Limit: 1})
+	if len(taken) > 0 {
+		err = fs.ErrExist
+	}
+	if err == nil {
+		err = r.createJSON(ctx, info.dir()+"/"+timelineName, info)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("start timeline %d: %w", info.Number, err)
 	}
 	return &Timeline{TimelineInfo: info, Last: info.start(), repo: r, first: 1}, nil

@@ -6,11 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"syscall"
 	"time"
 
 	"resilver/config"
 	"resilver/healing/backup"
+	"resilver/healing/backup/store"
 	"resilver/healing/node/datadir"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
@@ -86,17 +88,23 @@ func (s *Sidecar) checkBackupStore(ctx context.Context) error {
 	return s.checkPlaintext(ctx, cfg)
 }
 
-// checkWritable returns an error, with a fix, unless this node can write to cfg.Store.
+// checkWritable returns an error, with a fix, unless this node can use cfg.Store.
 func (s *Sidecar) checkWritable(ctx context.Context, cfg config.Backup) error {
+	_, err := s.probeStore(ctx, cfg)
+	return err
+}
+
+// probeStore is like checkWritable, and also returns what the probe has found out.
+func (s *Sidecar) probeStore(ctx context.Context, cfg config.Backup) (result store.ProbeResult, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, storeProbeTimeout)
 	defer cancel()
 
 	repo, err := backup.Open(cfg)
 	if err == nil {
-		err = repo.CheckWritable(ctx)
+		result, err = repo.Probe(ctx)
 	}
 	if err == nil {
-		return nil
+		return result, nil
 	}
 
 	_, _, isS3 := cfg.Bucket()
@@ -107,6 +115,8 @@ func (s *Sidecar) checkWritable(ctx context.Context, cfg config.Backup) error {
 	node := s.cfg.Node.Name
 	fix := "mount the directory read-write if it is a mount, then run `resilver install` on " + node + ", which creates it and lets the sidecar write to it"
 	switch {
+	case errors.Is(err, store.ErrPermissionMissing):
+		fix = "grant it to the credentials of backup.s3 on " + node + "; docs/object-stores.md has a policy"
 	case isS3:
 		fix = "check the bucket and the keys of backup.s3 on " + node + ", then run `systemctl reload resilver`"
 	case errors.Is(err, fs.ErrPermission):
@@ -116,7 +126,11 @@ func (s *Sidecar) checkWritable(ctx context.Context, cfg config.Backup) error {
 	case ctx.Err() != nil:
 		fix = "check the mount on " + node
 	}
-	return &unwritableError{problem: fmt.Sprintf("cannot write to %s: %v", cfg.Store, err), fix: fix}
+	verb := "write to"
+	if result.Written {
+		verb = "use"
+	}
+	return result, &unwritableError{problem: fmt.Sprintf("cannot %s %s: %s", verb, cfg.Store, state.OneLine(err.Error())), fix: fix}
 }
 
 // unwritableError says why a backup's destination is unusable, and how to fix that.
@@ -159,18 +173,33 @@ func (s *Sidecar) describeServers(ctx context.Context, m *backup.Manifest) error
 // check can keep the node from starting to heal.
 func (s *Sidecar) backupFindings(ctx context.Context) (found doctor.Findings) {
 	const id = "backup-store"
-	store := s.currentConfig().Backup.Store
-	if store == "" {
+	cfg := s.currentConfig().Backup
+	if cfg.Store == "" {
 		return nil
 	}
 
-	expiryErr := *cmp.Or(s.backupStore.expiryErr.Load(), new(error))
-	if unwritable, ok := errors.AsType[*unwritableError](s.checkWritable(ctx, s.currentConfig().Backup)); ok {
+	probed, err := s.probeStore(ctx, cfg)
+	if unwritable, ok := errors.AsType[*unwritableError](err); ok {
 		found.Warn(id, unwritable.problem, unwritable.fix)
-	} else if expiryErr != nil {
-		found.Warn(id, "expired backups were not deleted: "+expiryErr.Error(), "let "+s.cfg.Node.Name+" list and delete objects in "+store+"; resilver tries again after the next scheduled backup")
-	} else {
-		found.Pass(id, "%s is writable", store)
+	} else if expiryErr := *cmp.Or(s.backupStore.expiryErr.Load(), new(error)); expiryErr != nil {
+		found.Warn(id, "expired backups were not deleted: "+expiryErr.Error(), "let "+s.cfg.Node.Name+" list and delete objects in "+cfg.Store+"; resilver tries again after the next scheduled backup")
+	}
+
+	if probed.NoCleanup != nil {
+		found.Warn(id, "the parts of a killed upload would stay in "+cfg.Store+": "+state.OneLine(probed.NoCleanup.Error()),
+			"grant the permission, and add a lifecycle rule that aborts incomplete multipart uploads")
+	}
+	if probed.Overwrites && cfg.ArchiveBinlogs {
+		found.Warn(id, "the server of "+cfg.Store+" has no conditional writes (If-None-Match), which the binary log archive needs",
+			"use a store that has them, or set `backup.archive_binlogs: false`; full backups work here")
+	}
+	if needed := cfg.LongestRetention(time.Now()); probed.Lifetime > 0 && probed.Lifetime < needed {
+		days := func(d time.Duration) int { return int(math.Ceil(d.Hours() / 24)) }
+		found.Warn(id, fmt.Sprintf("a lifecycle rule deletes the objects in %s after %d days, but the backup settings need them for %d", cfg.Store, days(probed.Lifetime), days(needed)),
+			"remove the rule, because resilver deletes expired backups itself, or make it longer")
+	}
+	if len(found) == 0 {
+		found.Pass(id, "%s is writable", cfg.Store)
 	}
 	return found
 }

@@ -10,6 +10,7 @@ import (
 
 	"resilver/config"
 	"resilver/healing/backup"
+	"resilver/healing/backup/store"
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/binlog"
@@ -58,8 +59,9 @@ type Server interface {
 type Archiver struct {
 	opts    Options
 	samples sampleLog
-	// segmentBytes is maxSegmentBytes, except in tests.
+	// Only tests change these two.
 	segmentBytes int64
+	probe        func(*backup.Repository, context.Context) (store.ProbeResult, error)
 
 	// The rest is used only by the goroutine that archives.
 	nextRound time.Time
@@ -71,13 +73,16 @@ type Archiver struct {
 	cursor    cursor
 	keyStore  keyStoreReading
 	foundEnd  foundEnd
+	probed    storeProbe
 	primaryState
 
 	plaintextAllowedIn storeEpoch
 }
 
 // New returns an Archiver.
-func New(opts Options) *Archiver { return &Archiver{opts: opts, segmentBytes: maxSegmentBytes} }
+func New(opts Options) *Archiver {
+	return &Archiver{opts: opts, segmentBytes: maxSegmentBytes, probe: (*backup.Repository).Probe}
+}
 
 // Run archives whenever backup.archive_binlogs is set and it is this node's turn, until ctx ends.
 func (a *Archiver) Run(ctx context.Context) error {
@@ -174,6 +179,9 @@ func (a *Archiver) supply(ctx context.Context, cfg config.Backup, cluster model.
 		return nil
 	}
 	if err := a.open(ctx, cfg, self); err != nil {
+		return err
+	}
+	if err := a.probeStore(ctx); err != nil || a.probed.overwrites {
 		return err
 	}
 	if err := a.list(ctx, cluster.ClusterID); err != nil {

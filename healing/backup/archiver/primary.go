@@ -121,6 +121,13 @@ func (r *round) extend(ctx context.Context) error {
 	if err := r.refresh(ctx); err != nil {
 		return r.storeError(err)
 	}
+	if err := r.probeStore(ctx); err != nil {
+		return r.storeError(err)
+	}
+	if err := r.refuseNewArchive(); err != nil {
+		r.report.From = state.Stamp{}
+		return err
+	}
 
 	// A primary that has lost nothing has the whole timeline, which only earlier samples and primaries have extended.
 	samples := r.samples.list()
@@ -372,6 +379,8 @@ func (r *round) askForBackup(ctx context.Context) error {
 // caveat says which archived transactions may not restore correctly.
 func (r *round) caveat() string {
 	switch unlogged := r.opts.Unlogged(); {
+	case r.probed.overwrites && r.timeline != nil:
+		return noConditionalWrites + ", which only a restore test would find. " + overwriteFix
 	case unlogged != "":
 		return "binary log filters on " + r.opts.Node + " exclude schemas (" + unlogged + "), so a restore has only the backup's state of those. " +
 			"Fix: remove binlog_do_db and binlog_ignore_db"

@@ -253,7 +253,7 @@ func (d dirStore) Delete(_ context.Context, names ...string) error {
 	return nil
 }
 
-func (d dirStore) DeleteUnfinished(_ context.Context, dir string) error {
+func (d dirStore) DeleteUnfinished(_ context.Context, dir string, _ ...string) error {
 	return ignoreMissing(d.inDir(dir, false, true, func(opened *os.File) error {
 		names, err := opened.Readdirnames(0)
 		for _, name := range names {

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -29,9 +30,10 @@ type s3Store struct {
 	bucket string
 	prefix string // empty, or ending in a slash
 
-	credentials *credentials.Credentials
-	transport   *idleTransport
-	retryLimit  time.Duration // with OutlastOutages
+	credentials      *credentials.Credentials
+	transport        *idleTransport
+	retryLimit       time.Duration // with OutlastOutages
+	refusesCondition atomic.Bool   // the server does not implement If-None-Match
 }
 
 func newS3(bucket, prefix string, cfg config.S3) (*s3Store, error) {
@@ -98,27 +100,39 @@ func s3Credentials(cfg config.S3) (*credentials.Credentials, error) {
 
 func (s *s3Store) String() string { return strings.TrimSuffix("s3://"+s.bucket+"/"+s.prefix, "/") }
 
-func (s *s3Store) DeleteUnfinished(ctx context.Context, dir string) error {
+func (s *s3Store) DeleteUnfinished(ctx context.Context, dir string, files ...string) error {
+	// MinIO lists only the uploads of an exact key.
 	prefix := s.prefix + dir + "/"
-	// One page is enough: a directory has one upload for each killed process.
-	var found minio.ListMultipartUploadsResult
-	err := s.retry(ctx, func() (err error) {
-		found, err = s.client.ListMultipartUploads(ctx, s.bucket, prefix, "", "", "", 1000)
-		return err
-	})
-	if err != nil {
-		return s3Error(err)
-	}
-	for _, upload := range found.Uploads {
-		// A deeper key belongs to a store whose prefix is inside this one.
-		if file, inDir := strings.CutPrefix(upload.Key, prefix); !inDir || !isValidPart(file) {
-			continue
+	for _, file := range append([]string{""}, files...) {
+		uploads, err := s.listUploads(ctx, prefix+file)
+		for _, upload := range uploads {
+			// A deeper key belongs to a store whose prefix is inside this one.
+			if file, inDir := strings.CutPrefix(upload.Key, prefix); err == nil && inDir && isValidPart(file) {
+				err = s.abort(ctx, upload.Key, upload.UploadID)
+			}
 		}
-		if err := s.abort(ctx, upload.Key, upload.UploadID); err != nil {
+		if errors.Is(err, fs.ErrPermission) || isNotImplemented(err) {
+			return nil // Probe reports it, and a lifecycle rule can do the work
+		} else if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// listUploads returns unfinished uploads. One page is enough: a directory has one for each killed process.
+func (s *s3Store) listUploads(ctx context.Context, prefix string) (uploads []minio.ObjectMultipartInfo, _ error) {
+	err := s.retry(ctx, func() error {
+		found, err := s.client.ListMultipartUploads(ctx, s.bucket, prefix, "", "", "", PageObjects)
+		uploads = found.Uploads
+		return err
+	})
+	return uploads, s3Error(err)
+}
+
+func isNotImplemented(err error) bool {
+	response, _ := errors.AsType[minio.ErrorResponse](err)
+	return response.StatusCode == http.StatusNotImplemented || response.Code == "NotImplemented"
 }
 
 // refusal is an error that is also fs.ErrPermission.

@@ -44,15 +44,20 @@ func bufferCount(partSize int64) int { return int(max(minBuffers, bufferBytes/pa
 // upload is one call of Create.
 type upload struct {
 	*s3Store
-	key    string
-	writer string
-	id     string // of the multipart upload
+	key     string
+	writer  string
+	id      string    // of the multipart upload
+	expires time.Time // when a lifecycle rule will delete what put has stored, if the server says so
+}
+
+func (s *s3Store) newUpload(name string) *upload {
+	return &upload{s3Store: s, key: s.prefix + name, writer: rand.Text()}
 }
 
 // Create sends the parts itself. The client's PutObject would not abort the upload after a cancellation, and takes
 // io.ErrUnexpectedEOF for the end of the data.
 func (s *s3Store) Create(ctx context.Context, name string, body io.Reader, sizeHint int64) error {
-	u, size := &upload{s3Store: s, key: s.prefix + name, writer: rand.Text()}, partSize(sizeHint)
+	u, size := s.newUpload(name), partSize(sizeHint)
 	buffers, free, err := allocate(size * int64(bufferCount(size)))
 	if err != nil {
 		return err
@@ -99,18 +104,29 @@ func (u *upload) put(ctx context.Context, data []byte) error {
 	lent, sum := &loan{data: data}, contentMD5(data)
 	defer lent.end()
 	return u.commit(ctx, u.signed(), func(opts minio.PutObjectOptions) error {
-		_, err := u.client.PutObject(ctx, u.bucket, u.key, lent.reader(), int64(len(data)), sum, "", opts)
+		info, err := u.client.PutObject(ctx, u.bucket, u.key, lent.reader(), int64(len(data)), sum, "", opts)
+		u.expires = info.Expiration
 		return err
 	})
 }
 
-// commit makes the request that creates the object, unless the name is taken.
+// commit makes the request that creates the object, unless the name is taken and the server can tell.
 func (u *upload) commit(ctx context.Context, opts minio.PutObjectOptions, request func(minio.PutObjectOptions) error) error {
-	opts.SetMatchETagExcept("*")
+	ifAbsent := opts
+	ifAbsent.SetMatchETagExcept("*")
 	attempts := 0
 	err := u.retry(ctx, func() error {
 		attempts++
-		return request(opts)
+		if !u.refusesCondition.Load() {
+			if err := request(ifAbsent); !isNotImplemented(err) {
+				return err
+			}
+		}
+		err := request(opts)
+		if err == nil {
+			u.refusesCondition.Store(true)
+		}
+		return err
 	})
 
 	// An earlier attempt may have succeeded without an answer. The name is then taken, and the multipart upload is gone.

@@ -1,5 +1,5 @@
 // Package store keeps named objects in a directory or in an S3 bucket. An object appears completely or not at all, and
-// is never overwritten. The package does not know what the objects contain.
+// is not overwritten, except on a server without conditional writes. The package does not know what the objects contain.
 //
 // Where to start:
 //   - store.go: the interface
@@ -23,8 +23,8 @@ import (
 // Store holds objects. A name has the form FILE or DIR/FILE, and neither part begins with a dot. Every method returns
 // soon after its context has ended, even if the store hangs.
 type Store interface {
-	// Create stores body under name, all or nothing. The error is fs.ErrExist if the name is taken. sizeHint is about
-	// the most that body can yield.
+	// Create stores body under name, all or nothing. The error is fs.ErrExist if the name is taken, unless
+	// [ProbeResult.Overwrites]. sizeHint is about the most that body can yield.
 	Create(ctx context.Context, name string, body io.Reader, sizeHint int64) error
 	// Open reads an object until ctx ends. The error is fs.ErrNotExist only if the store exists and lacks the object, and
 	// fs.ErrPermission if the store refuses to deliver it.
@@ -36,8 +36,10 @@ type Store interface {
 	// Delete removes objects, in any order. A missing one is no error.
 	Delete(ctx context.Context, names ...string) error
 	// DeleteUnfinished removes what killed calls of Create have left in the directory dir. Calls that are still writing
-	// there fail.
-	DeleteUnfinished(ctx context.Context, dir string) error
+	// there fail. Some servers find only the files that the caller names.
+	DeleteUnfinished(ctx context.Context, dir string, files ...string) error
+	// Probe tries each operation and guarantee that backups need on a small object, and deletes that again.
+	Probe(ctx context.Context) (ProbeResult, error)
 	// String returns the store's path or s3:// URL.
 	String() string
 }

@@ -144,14 +144,20 @@ func (w watched) Delete(ctx context.Context, names ...string) error {
 	return nil
 }
 
-func (w watched) DeleteUnfinished(ctx context.Context, dir string) error {
+func (w watched) DeleteUnfinished(ctx context.Context, dir string, files ...string) error {
 	if !isValidPart(dir) {
 		return fmt.Errorf("%q is not a valid directory in a backup store", dir)
 	}
 	_, err := call(ctx, w, "delete the unfinished uploads in", dir, func(ctx context.Context, _ func()) (any, error) {
-		return nil, w.Store.DeleteUnfinished(ctx, dir)
+		return nil, w.Store.DeleteUnfinished(ctx, dir, files...)
 	})
 	return err
+}
+
+func (w watched) Probe(ctx context.Context) (ProbeResult, error) {
+	return stall.Call(ctx, "probe "+w.String(), w.timeout, func(ctx context.Context, _ func()) (ProbeResult, error) {
+		return w.Store.Probe(ctx)
+	})
 }
 
 type readerFunc func([]byte) (int, error)
