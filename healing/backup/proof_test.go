@@ -113,14 +113,27 @@ func TestMemoryStaysBounded(t *testing.T) {
 		must(t, os.Link(data+"/ibdata1", fmt.Sprint(data, "/t", i)))
 	}
 
-	onBothStores(t, func(t *testing.T, newFixture func(*testing.T, string) fixture) {
-		out, err := childJob{Config: withAge(t, newFixture(t, t.TempDir()).cfg), Dir: data, Manifest: scheduled("a", 0), UnpackTo: t.TempDir()}.command(t).Output()
+	peakMiB := func(t *testing.T, cfg config.Backup, threads int) int {
+		t.Setenv("GOMAXPROCS", "16")
+		cfg.CompressionThreads = threads
+		out, err := childJob{Config: withAge(t, cfg), Dir: data, Manifest: scheduled("a", 0), UnpackTo: t.TempDir()}.command(t).Output()
 		must(t, err)
 		var peakKiB int
 		_, err = fmt.Sscanf(string(out), "VmHWM: %d", &peakKiB)
 		must(t, err)
-		t.Logf("%d MiB of data need %d MiB of memory", *memoryTestMiB, peakKiB>>10)
-		if peakKiB > 110<<10 && !hasRaceDetector() {
+		t.Logf("%d MiB of data need %d MiB of memory with compression_threads: %d", *memoryTestMiB, peakKiB>>10, threads)
+		return peakKiB >> 10
+	}
+
+	onBothStores(t, func(t *testing.T, newFixture func(*testing.T, string) fixture) {
+		if peakMiB(t, newFixture(t, t.TempDir()).cfg, 0) > 110 && !hasRaceDetector() {
+			t.Fail()
+		}
+	})
+	t.Run("each thread", func(t *testing.T) {
+		const documentedMiB = 10
+		few, many := peakMiB(t, config.Backup{Store: t.TempDir()}, 2), peakMiB(t, config.Backup{Store: t.TempDir()}, 16)
+		if many-few > 14*documentedMiB && !hasRaceDetector() {
 			t.Fail()
 		}
 	})
