@@ -12,17 +12,18 @@
 //
 // The binary log archive consists of timelines, each in a directory binlogs-CLUSTER_ID-NUMBER:
 //
-//	timeline.json                 where the timeline begins
+//	timeline.json                 where the timeline begins; the segments can stand in for it
 //	NUMBER-RANDOM.binlog.zst[.age] the transactions of a segment, as a binary log
 //	NUMBER.json                   describes them, and is written last; only one writer can create it
 //	hold-*.json                   keeps the segments from expiring
 //	finding-*.json                says why a segment cannot be relied on
 //
 // Where to start:
-//   - manifest.go, find.go: what a backup is, and how it is listed
+//   - manifest.go, find.go, listing.go: what a backup is, and how it is listed; memory.go keeps that cheap
 //   - save.go, unpack.go: the two directions of the data
 //   - expire.go, hold.go, marker.go: retention
 //   - catalog.go, finding.go, restorable.go: what can be restored; restoretest.go checks that
-//   - timeline.go, segment.go: the binary log archive; package archiver writes it
+//   - timeline.go, segment.go: the binary log archive, which package archiver writes; timeline_*.go list, load, search and
+//     expire it
 //   - recovery_plan.go, recovery_point.go, recovery.go: a point-in-time restore
 package backup

@@ -5,6 +5,7 @@
 //   - store.go: the interface
 //   - dir.go, s3.go: the two backends
 //   - s3_retry.go: which errors are retried, and for how long
+//   - probe.go, s3_probe.go: what a store must be able to do
 //   - watched.go: the stall detection around both
 package store
 
