@@ -27,10 +27,13 @@ type pacedConn struct {
 func (c *pacedConn) Read(p []byte) (int, error) { return c.in.move(c.Conn.Read, p) }
 
 func (c *pacedConn) Write(p []byte) (written int, err error) {
-	for n := 0; written < len(p) && err == nil; written += n {
-		n, err = c.out.move(c.Conn.Write, p[written:])
+	for written < len(p) {
+		n, err := c.out.move(c.Conn.Write, p[written:])
+		if written += n; err != nil {
+			return written, err
+		}
 	}
-	return written, err
+	return written, nil
 }
 
 func (c *pacedConn) reset() {
