@@ -85,7 +85,8 @@ func testContract(t *testing.T, s Store, unfinished func() int) {
 				t.Errorf("%+v lists %v: %v", r, got, err)
 			}
 		}
-		if dirs, err := s.Dirs(ctx); err != nil || !slices.Equal(dirs, []string{"a", "ab"}) {
+		// A store inside this one cannot be told from a directory without listing it.
+		if dirs, err := s.Dirs(ctx); err != nil || !slices.Equal(dirs, []string{"a", "ab"}) && !slices.Equal(dirs, []string{"a", "ab", "inner"}) {
 			t.Errorf("the directories are %v: %v", dirs, err)
 		}
 
