@@ -146,7 +146,11 @@ haproxy:
 
 .PHONY: rclone
 rclone:
-	$(call need,command -v rclone,rclone,transfers to and from S3 are benchmarked against rclone)
+	$(call need,command -v rclone,rclone,a benchmark and a proof test use rclone)
+
+.PHONY: awscli
+awscli:
+	$(call need,command -v aws,awscli,a proof test creates a bucket with the commands of the manual)
 
 # docs/performance.md shows the latest stored result of every part, including those that were not rerun.
 .PHONY: bench

@@ -35,6 +35,10 @@ const Bucket = "backups"
 type Options struct {
 	Dir       string // holds the objects; empty: a temporary directory
 	Cert, Key string // PEM files for TLS; empty: plain HTTP
+	// Versioning lets buckets have versions and Object Lock.
+	Versioning bool
+	// Users are accounts that may do only what a bucket's policy allows. They share the root account's secret key.
+	Users []string
 }
 
 // Server is a running versitygw.
@@ -50,6 +54,7 @@ type Server struct {
 	stop    func()
 	// metadata replaces extended attributes, in which ext4 has room for only about 750 parts of an object.
 	metadata string
+	work     string
 }
 
 // binary builds the server unless it is in Go's cache, and returns its path.
@@ -88,8 +93,9 @@ func Launch(work string, opts Options) (*Server, error) {
 	}
 	opts.Dir = cmp.Or(opts.Dir, work+"/objects")
 	s := &Server{Address: fmt.Sprint("127.0.0.1:", port), AccessKeyID: "resilver", SecretKey: rand.Text(), SecretKeyFile: work + "/s3.key",
-		opts: opts, stop: func() {}, metadata: work + "/metadata"}
-	err = errors.Join(renameio.WriteFile(s.SecretKeyFile, []byte(s.SecretKey+"\n"), 0o600), os.MkdirAll(s.Path(""), 0o700), os.Mkdir(s.metadata, 0o700))
+		opts: opts, stop: func() {}, metadata: work + "/metadata", work: work}
+	err = errors.Join(renameio.WriteFile(s.SecretKeyFile, []byte(s.SecretKey+"\n"), 0o600), os.MkdirAll(s.Path(""), 0o700), os.Mkdir(s.metadata, 0o700),
+		os.Mkdir(work+"/versions", 0o700), s.writeUsers())
 	if err != nil {
 		return nil, err
 	}
@@ -140,6 +146,12 @@ func (s *Server) start() error {
 	var output bytes.Buffer
 	server := exec.Command(path, "--port", s.Address, "--quiet", "--keep-alive", "posix", "--sidecar", s.metadata, s.opts.Dir)
 	server.Env = []string{"ROOT_ACCESS_KEY=" + s.AccessKeyID, "ROOT_SECRET_KEY=" + s.SecretKey, "VGW_CERT=" + s.opts.Cert, "VGW_KEY=" + s.opts.Key}
+	if s.opts.Versioning {
+		server.Env = append(server.Env, "VGW_VERSIONING_DIR="+s.work+"/versions")
+	}
+	if len(s.opts.Users) > 0 {
+		server.Env = append(server.Env, "VGW_IAM_DIR="+s.work+"/iam")
+	}
 	server.Stdout, server.Stderr = &output, &output
 	server.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 
