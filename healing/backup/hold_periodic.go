@@ -64,6 +64,11 @@ func (r *Repository) HoldPeriodic(ctx context.Context, clusterID string, cfg con
 		return err
 	}
 
+	// Cold storage is where old backups are meant to go. A younger one would follow it there, and may be worse.
+	for _, b := range backups {
+		b.isCold = false
+	}
+
 	zone := cfg.Zone()
 	for _, p := range periods {
 		byEnd := map[time.Time][]candidate{}

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -11,6 +12,7 @@ import (
 	_ "time/tzdata"
 
 	"resilver/config"
+	"resilver/healing/backup/store"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
@@ -157,6 +159,33 @@ func TestTheBestBackupOfAPeriodIsKept(t *testing.T) {
 			c.requireDirs(test.want + " 2027-03-01 2027-03-02")
 		})
 	}
+}
+
+// coldStore lists the archives of some backups as being in cold storage.
+type coldStore struct {
+	store.Store
+	dirs []string
+}
+
+func (s coldStore) List(ctx context.Context, r store.Range) ([]store.Object, error) {
+	objects, err := s.Store.List(ctx, r)
+	for i, object := range objects {
+		dir, name, _ := strings.Cut(object.Name, "/")
+		objects[i].IsCold = name == archiveName && slices.Contains(s.dirs, dir)
+	}
+	return objects, err
+}
+
+func TestAMonthlyBackupStaysInColdStorage(t *testing.T) {
+	c, cfg := newCalendar(t), config.Backup{KeepMonthly: 6}
+	c.take("2027-01-01 2027-01-31")
+	must(t, c.backups["2027-01-31"].condemn(t.Context(), model.FaultDrift, "found by a test", ""))
+	c.maintain("2027-01-31", cfg)
+
+	c.store = coldStore{c.store, []string{"2027-01-01"}}
+	c.take("2027-02-01 2027-02-02")
+	c.maintain("2027-02-02", cfg)
+	c.requireDirs("2027-01-01 2027-02-01 2027-02-02")
 }
 
 func TestOnlyAWholeScheduledBackupStandsForItsPeriod(t *testing.T) {
