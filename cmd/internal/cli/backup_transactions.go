@@ -139,6 +139,9 @@ func (s *transactionSearch) run(ctx context.Context, cfg *config.Config, ref str
 		if len(printer.shown) > 0 {
 			s.printRestoreCommand(s.restoreCommand(printer.shown), printer.shown[0])
 		}
+		if ctx.Err() != nil && !errors.Is(damage, backup.ErrDamaged) {
+			return errors.New("interrupted; older transactions were not searched")
+		}
 		return damage
 	}
 

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -144,6 +145,27 @@ func TestBackupTransactionsFindsTheMistake(t *testing.T) {
 	f.run(2, "--limit", "backup", "transactions", "--limit", "0")
 	f.must(os.Truncate(segment, 100))
 	f.run(1, "segment 1 in", "backup", "transactions")
+}
+
+// interrupter presses Ctrl-C at the first output.
+type interrupter func()
+
+func (interrupt interrupter) Write(p []byte) (int, error) {
+	interrupt()
+	return len(p), nil
+}
+
+func TestInterruptedSearchBlamesNoObject(t *testing.T) {
+	f := newRestoreFixture(t)
+	f.saveArchive()
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+
+	var stderr bytes.Buffer
+	code := Program{Stdout: interrupter(interrupt), Stderr: &stderr}.Main(ctx, []string{"backup", "transactions", "--from", f.store, "--match", "drop"})
+	if want := "resilver: interrupted; older transactions were not searched\n"; code != 1 || stderr.String() != want {
+		t.Errorf("exit code %d: %s", code, &stderr)
+	}
 }
 
 func TestPickerKeepsDDLOfABusyCluster(t *testing.T) {
