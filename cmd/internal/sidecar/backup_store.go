@@ -15,6 +15,7 @@ import (
 	"resilver/config"
 	"resilver/healing/backup"
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/stall"
 )
@@ -203,7 +204,7 @@ func (s *Sidecar) judgeBackups(ctx context.Context, cfg config.Backup) error {
 	}
 
 	recorded := cluster.Backups.NewestID()
-	if slices.ContainsFunc(listed, func(b *backup.Backup) bool { return b.ID == recorded }) || isInBucket(cluster.Backups.Newest, cfg) {
+	if slices.ContainsFunc(listed, func(b *backup.Backup) bool { return b.ID == recorded }) || isInBucket(cluster.Backups.Newest, cfg, s.gossip.View()) {
 		s.backupStore.seen = recorded
 	}
 	if !replacesNewestBackup(found, cluster, s.cfg.Node.Name, s.backupStore.seen) {
@@ -212,10 +213,11 @@ func (s *Sidecar) judgeBackups(ctx context.Context, cfg config.Backup) error {
 	return errors.Join(driftErr, s.raft.UpdateBackups(ctx, model.BackupUpdate{Found: &model.FoundBackup{Newest: found, Replaces: recorded}}))
 }
 
-// isInBucket reports whether cfg names the bucket and prefix in which a backup was stored. b may be nil.
-func isInBucket(b *model.StoredBackup, cfg config.Backup) bool {
+// isInBucket reports whether cfg names the server, bucket and prefix in which a backup was stored. b may be nil.
+func isInBucket(b *model.StoredBackup, cfg config.Backup, view state.View) bool {
 	_, _, isS3 := cfg.Bucket()
-	return isS3 && b != nil && b.Location == strings.TrimSuffix(cfg.Store, "/")+"/"+b.ID
+	return isS3 && b != nil && b.Location == strings.TrimSuffix(cfg.Store, "/")+"/"+b.ID &&
+		view.Nodes[b.Node].Backup.Endpoint == backupSettingsOf(cfg).Endpoint
 }
 
 // listStore returns the backups in backup.store. It has none if it is not set, or is a directory that does not exist.

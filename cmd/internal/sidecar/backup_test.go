@@ -64,3 +64,19 @@ func TestWhoCorrectsTheNewestBackup(t *testing.T) {
 		}
 	}
 }
+
+func TestABucketOnAnotherServerCannotHaveLostABackup(t *testing.T) {
+	at := func(endpoint string) config.Backup {
+		return config.Backup{Store: "s3://backups/orders", S3: config.S3{Endpoint: endpoint}}
+	}
+	b := &model.StoredBackup{ID: "b1", Node: "db2", Location: "s3://backups/orders/b1"}
+	var db2 state.NodeView
+	db2.Backup = backupSettingsOf(at("https://a.example.net"))
+	view := state.View{Nodes: map[string]state.NodeView{"db2": db2}}
+
+	for endpoint, want := range map[string]bool{"https://a.example.net/": true, "https://b.example.net": false, "": false} {
+		if got := isInBucket(b, at(endpoint), view); got != want {
+			t.Errorf("%q: got %t", endpoint, got)
+		}
+	}
+}
