@@ -198,6 +198,11 @@ func (r *round) storeError(err error) error {
 func (r *round) refresh(ctx context.Context) error {
 	newest := r.cluster.Backups.NewestID()
 	if r.timeline != nil && r.now.Sub(r.listedAt) < listRounds*r.cfg.ArchiveInterval && newest == r.listedBackup && !r.shrunk {
+		// A bucket is never unmounted, and its conditional write shows whether another node has appended. Replicas do so only
+		// while there is a problem.
+		if _, _, isS3 := r.cfg.Bucket(); isS3 && !r.probed.overwrites && r.report.Problem == "" {
+			return nil
+		}
 		if err := r.timeline.Refresh(ctx); !errors.Is(err, backup.ErrDamaged) {
 			return err
 		}
