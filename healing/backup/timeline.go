@@ -40,7 +40,8 @@ type TimelineOrigin struct {
 	History string      `json:"history,omitempty"`
 }
 
-// Timeline is one gapless series of segments in the binary log archive, as of the time when it was listed.
+// Timeline is one gapless series of segments in the binary log archive, as of the time when it was listed. Only
+// Segment and Read may be called concurrently.
 type Timeline struct {
 	TimelineInfo
 	// Last is the newest segment. If there is none, it has the number 0 and describes the timeline's start.
@@ -57,6 +58,8 @@ type Timeline struct {
 	first    int         // the number of the oldest segment that has not expired
 	findings []finding   // against segments that have not expired
 	backups  []*Backup   // those that may belong to it, oldest first
+
+	searched map[int]Segment // the ends of the segments that searches have read
 }
 
 func (t *TimelineInfo) dir() string {
@@ -85,7 +88,7 @@ func (r *Repository) StartTimeline(ctx context.Context, info TimelineInfo) (*Tim
 	if err != nil {
 		return nil, fmt.Errorf("start timeline %d: %w", info.Number, err)
 	}
-	return &Timeline{TimelineInfo: info, Last: info.start(), repo: r, first: 1}, nil
+	return &Timeline{TimelineInfo: info, Last: info.start(), repo: r, first: 1, searched: map[int]Segment{}}, nil
 }
 
 // Neighbours returns the other timelines that were listed with this one, of any cluster.

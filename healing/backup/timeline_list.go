@@ -123,14 +123,15 @@ func (r *Repository) findNearEnd(ctx context.Context, dir string, first int) (in
 // an object, in ascending order, and the first that it has not checked.
 func (t *Timeline) findMissing(ctx context.Context, first, last, maxPages int) (missing []int, next int, _ error) {
 	for pages := 0; first <= last && (maxPages == 0 || pages < maxPages); pages++ {
-		objects, err := t.repo.store.List(ctx, fromSegment(t.dir(), first, store.PageObjects))
+		limit := min(store.PageObjects, 2*(last-first)+headObjects)
+		objects, err := t.repo.store.List(ctx, fromSegment(t.dir(), first, limit))
 		if err != nil {
 			return nil, 0, err
 		}
 
 		// A full page may end within a segment.
 		end := last + 1
-		if len(objects) == store.PageObjects {
+		if len(objects) == limit {
 			name := baseName(objects[len(objects)-1])
 			if number, err := strconv.Atoi(name[:min(len(name), segmentDigits)]); err == nil {
 				end = min(end, max(number, first+1))
@@ -161,6 +162,17 @@ type surveyKey string
 // the first time. Each later call lists the next page, and so finds a loss when its turn comes.
 func (t *Timeline) missingSegments(ctx context.Context) ([]int, error) {
 	known, isKnown := recall[survey](t.repo.memory, surveyKey(t.dir()))
+	if n := len(known.missing); n > 0 && known.missing[n-1] >= t.first {
+		// The window begins after the last one. If that is back, so may the others be.
+		still, _, err := t.findMissing(ctx, known.missing[n-1], known.missing[n-1], 1)
+		if err != nil {
+			return nil, err
+		}
+		if len(still) == 0 {
+			known, isKnown = survey{}, false
+		}
+	}
+
 	from, maxPages := t.first, 0
 	if isKnown {
 		maxPages = 1

@@ -173,6 +173,12 @@ func TestListingsFindEveryMissingSegment(t *testing.T) {
 		t.Errorf("a first listing found %v, want %v", got, lost)
 	}
 
+	must(t, os.WriteFile(h.descriptionPath(1999), nil, 0o600))
+	must(t, os.WriteFile(fmt.Sprintf("%s/%0*d-BACK%s", h.Location(), segmentDigits, 1999, segmentSuffix), nil, 0o600))
+	if got := listed(); !slices.Equal(got, lost[:len(lost)-1]) {
+		t.Errorf("after the last one is back, a listing found %v", got)
+	}
+
 	for number := 1500; number <= 2000; number++ {
 		_ = os.Remove(h.descriptionPath(number))
 	}

@@ -110,7 +110,7 @@ func orderByCluster(timelines []*Timeline) []*Timeline {
 // loadTimeline reads the timeline in dir, and finds its backups among all.
 func (r *Repository) loadTimeline(ctx context.Context, dir string, all []*Backup) (*Timeline, error) {
 	unusable := fmt.Errorf("%s: %w", r.location(dir), errUnreadableTimeline)
-	t := &Timeline{TimelineInfo: parseTimelineDir(dir), repo: r}
+	t := &Timeline{TimelineInfo: parseTimelineDir(dir), repo: r, searched: map[int]Segment{}}
 	if t.dir() != dir {
 		return nil, unusable
 	}

@@ -24,18 +24,28 @@ func (t *Timeline) nextReadable(ctx context.Context, number int) (Segment, error
 // search returns the number of the first segment for which isAtOrAfter holds, or Last.Number+1 if there is none. It must
 // hold for all later ones too, and may use only After and Until. The result may be a missing or damaged segment.
 func (t *Timeline) search(ctx context.Context, isAtOrAfter func(Segment) bool) (int, error) {
-	return t.searchBetween(ctx, t.first, t.Last.Number+1, isAtOrAfter)
+	// Searches share their first steps, and a catalog makes one for each backup.
+	return bisect(t.first, t.Last.Number+1, func(number int) (bool, error) {
+		end, isKnown := t.searched[number]
+		if !isKnown {
+			var err error
+			if end, err = t.endOf(ctx, number); err != nil {
+				return false, err
+			}
+			t.searched[number] = end
+		}
+		return isAtOrAfter(end), nil
+	})
 }
 
-// searchBetween is like search, if the result is known to be from low to high.
-func (t *Timeline) searchBetween(ctx context.Context, low, high int, isAtOrAfter func(Segment) bool) (int, error) {
+// bisect returns the first number from low to high for which holds does. It assumes that of high.
+func bisect(low, high int, holds func(int) (bool, error)) (int, error) {
 	for low < high {
 		middle := (low + high) / 2
-		holds, err := t.holdsAt(ctx, middle, isAtOrAfter)
-		switch {
+		switch ok, err := holds(middle); {
 		case err != nil:
 			return 0, err
-		case holds:
+		case ok:
 			high = middle
 		default:
 			low = middle + 1
@@ -44,13 +54,14 @@ func (t *Timeline) searchBetween(ctx context.Context, low, high int, isAtOrAfter
 	return low, nil
 }
 
-func (t *Timeline) holdsAt(ctx context.Context, number int, isAtOrAfter func(Segment) bool) (bool, error) {
-	// Damage must not keep a restore from using the other segments. The next intact one says how the damaged ones end.
-	segment, err := t.nextReadable(ctx, number)
-	if segment.Number > number {
-		segment = Segment{After: segment.Before, Until: segment.From}
+// endOf returns a segment's After and Until. Damage must not keep a restore from using the other segments, so the next intact
+// one says how a damaged one ends.
+func (t *Timeline) endOf(ctx context.Context, number int) (Segment, error) {
+	s, err := t.nextReadable(ctx, number)
+	if s.Number > number {
+		return Segment{After: s.Before, Until: s.From}, err
 	}
-	return err == nil && isAtOrAfter(segment), err
+	return Segment{After: s.After, Until: s.Until}, err
 }
 
 // idleAround returns how far the period without transactions extends in which a segment lies: its last segment if direction
@@ -58,11 +69,14 @@ func (t *Timeline) holdsAt(ctx context.Context, number int, isAtOrAfter func(Seg
 // their number. s is empty.
 func (t *Timeline) idleAround(ctx context.Context, s Segment, direction int) (int, error) {
 	// It first holds for the segment with the next transaction, or with the previous one.
-	isAtOrAfter := func(other Segment) bool { return other.After.Equal(s.After) == (direction < 0) }
+	isAtOrAfter := func(number int) (bool, error) {
+		end, err := t.endOf(ctx, number)
+		return end.After.Equal(s.After) == (direction < 0), err
+	}
 
 	low, high := t.first, t.Last.Number+1
 	for step := direction; s.Number+step >= low && s.Number+step < high; step *= 2 {
-		holds, err := t.holdsAt(ctx, s.Number+step, isAtOrAfter)
+		holds, err := isAtOrAfter(s.Number + step)
 		if err != nil {
 			return 0, err
 		}
@@ -78,7 +92,7 @@ func (t *Timeline) idleAround(ctx context.Context, s Segment, direction int) (in
 		high = min(high, s.Number)
 	}
 
-	busy, err := t.searchBetween(ctx, low, high, isAtOrAfter)
+	busy, err := bisect(low, high, isAtOrAfter)
 	if direction < 0 {
 		return min(s.Number, busy+1), err
 	}
