@@ -8,14 +8,12 @@ import (
 	"path/filepath"
 	"reflect"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
 	"resilver/config"
 	"resilver/healing/backup"
 	"resilver/watchdog/model"
-	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/stall"
 )
@@ -44,7 +42,7 @@ type backupStoreState struct {
 	holdNotBefore time.Time
 	listedAt      time.Time
 	listedFor     listingSubject
-	seen          string // the last backup that Raft named as the newest, and that was in this node's store
+	seen          string // the last backup that Raft named as the newest, and that a listing had
 }
 
 // wakeUp ends the current or the next wait of maintainBackupStore.
@@ -86,15 +84,12 @@ func (s *Sidecar) maintainBackupStore(ctx context.Context) error {
 			continue
 		}
 
-		periodic := time.Since(own.listedAt) >= min(storeListInterval, storeListRounds*cfg.ArchiveInterval)
+		periodic := time.Since(own.listedAt) >= listInterval(s.cfg.Node.Name, cfg, cluster)
 		if err := s.reportDrift(ctx, cluster, periodic); err != nil && ctx.Err() == nil {
 			s.opts.Logger.Warn("cannot record that backups from this node may have wrong rows", "error", err)
 		}
 
 		subject := listingSubject{cluster.Backups.NewestID(), s.backupEvidence()}
-		if periodic && !watchesStore(s.cfg.Node.Name, cfg, cluster) {
-			own.listedAt, periodic = time.Now(), false
-		}
 		if (periodic || !reflect.DeepEqual(subject, own.listedFor)) && s.raft.CatchUp(ctx) {
 			own.listedAt, own.listedFor = time.Now(), subject
 			if err := s.judgeBackups(ctx, cfg); err != nil && ctx.Err() == nil {
@@ -115,11 +110,14 @@ func (s *Sidecar) maintainBackupStore(ctx context.Context) error {
 	return nil
 }
 
-// watchesStore reports whether the node self lists its store regularly, and not only when Raft says something new about the
-// backups. A bucket is the same for all nodes and charges for requests, so only the primary does. A directory may be local.
-func watchesStore(self string, cfg config.Backup, cluster model.ConsensusState) bool {
-	_, _, isS3 := cfg.Bucket()
-	return !isS3 || cluster.Primary != nil && cluster.Primary.Node == self
+// listInterval returns how often the node self lists its store while Raft says nothing new about the backups. A bucket charges
+// for requests, so only the primary watches it. The others look now and then, because the primary may never have seen the
+// newest backup, and then cannot tell that it is gone.
+func listInterval(self string, cfg config.Backup, cluster model.ConsensusState) time.Duration {
+	if _, _, isS3 := cfg.Bucket(); isS3 && (cluster.Primary == nil || cluster.Primary.Node != self) {
+		return time.Hour
+	}
+	return min(storeListInterval, storeListRounds*cfg.ArchiveInterval)
 }
 
 // reportDrift records in Raft when this node's data may have differed from the primary's. A leader of an older release
@@ -204,20 +202,13 @@ func (s *Sidecar) judgeBackups(ctx context.Context, cfg config.Backup) error {
 	}
 
 	recorded := cluster.Backups.NewestID()
-	if slices.ContainsFunc(listed, func(b *backup.Backup) bool { return b.ID == recorded }) || isInBucket(cluster.Backups.Newest, cfg, s.gossip.View()) {
+	if slices.ContainsFunc(listed, func(b *backup.Backup) bool { return b.ID == recorded }) {
 		s.backupStore.seen = recorded
 	}
 	if !replacesNewestBackup(found, cluster, s.cfg.Node.Name, s.backupStore.seen) {
 		return driftErr
 	}
 	return errors.Join(driftErr, s.raft.UpdateBackups(ctx, model.BackupUpdate{Found: &model.FoundBackup{Newest: found, Replaces: recorded}}))
-}
-
-// isInBucket reports whether cfg names the server, bucket and prefix in which a backup was stored. b may be nil.
-func isInBucket(b *model.StoredBackup, cfg config.Backup, view state.View) bool {
-	_, _, isS3 := cfg.Bucket()
-	return isS3 && b != nil && b.Location == strings.TrimSuffix(cfg.Store, "/")+"/"+b.ID &&
-		view.Nodes[b.Node].Backup.Endpoint == backupSettingsOf(cfg).Endpoint
 }
 
 // listStore returns the backups in backup.store. It has none if it is not set, or is a directory that does not exist.

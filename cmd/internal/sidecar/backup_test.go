@@ -65,18 +65,14 @@ func TestWhoCorrectsTheNewestBackup(t *testing.T) {
 	}
 }
 
-func TestABucketOnAnotherServerCannotHaveLostABackup(t *testing.T) {
-	at := func(endpoint string) config.Backup {
-		return config.Backup{Store: "s3://backups/orders", S3: config.S3{Endpoint: endpoint}}
-	}
-	b := &model.StoredBackup{ID: "b1", Node: "db2", Location: "s3://backups/orders/b1"}
-	var db2 state.NodeView
-	db2.Backup = backupSettingsOf(at("https://a.example.net"))
-	view := state.View{Nodes: map[string]state.NodeView{"db2": db2}}
-
-	for endpoint, want := range map[string]bool{"https://a.example.net/": true, "https://b.example.net": false, "": false} {
-		if got := isInBucket(b, at(endpoint), view); got != want {
-			t.Errorf("%q: got %t", endpoint, got)
+func TestOnlyThePrimaryWatchesABucket(t *testing.T) {
+	cluster := model.ConsensusState{Primary: &state.PrimaryRecord{Node: "db1"}}
+	for _, c := range []struct {
+		node, store string
+		want        time.Duration
+	}{{"db1", "s3://backups/orders", 5 * time.Minute}, {"db2", "s3://backups/orders", time.Hour}, {"db2", "/mnt/backups", 5 * time.Minute}} {
+		if got := listInterval(c.node, config.Backup{Store: c.store, ArchiveInterval: time.Minute}, cluster); got != c.want {
+			t.Errorf("%+v: got %s", c, got)
 		}
 	}
 }
