@@ -193,6 +193,7 @@ func (s *transactionSearch) findCentre(ctx context.Context) (time.Time, error) {
 // scan passes the matching transactions of a period to take, newest first, until that returns false.
 func (s *transactionSearch) scan(ctx context.Context, from, until time.Time, progress *progressLine, take func(listedTransaction) (more bool)) error {
 	defer progress.end()
+	defer progress.erase()
 	match := strings.ToLower(s.match)
 
 	read := func(segment backup.Segment) (matches []listedTransaction, _ error) {
