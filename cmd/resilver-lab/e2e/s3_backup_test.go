@@ -30,6 +30,8 @@ type s3Lab struct {
 	proxy  *storetest.Proxy // the nodes reach the server through it
 	disk   string           // holds the server's objects and unfinished uploads
 	taken  int              // the backups that db2 has started
+
+	identityFile string
 }
 
 const s3Prefix = "prod/orders"
@@ -51,7 +53,7 @@ func upWithS3(t *testing.T, o lab.Options, disk string, set map[string]string) *
 	set["backup.age.identity_file"] = identityFile
 
 	o.Engine = lab.MariaDB
-	return &s3Lab{restoreLab: *upWithStore(t, o, cfg.Store, set), server: server, proxy: proxy, disk: disk}
+	return &s3Lab{restoreLab: *upWithStore(t, o, cfg.Store, set), server: server, proxy: proxy, disk: disk, identityFile: identityFile}
 }
 
 // TestS3Backup takes a backup into S3, lets further ones fail in each way, and then restores the first.
