@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -26,6 +27,9 @@ const tempPrefix = ".upload-"
 
 // syncBytes is how much is written between two flushes. The last flush shows no progress, so it must be short.
 const syncBytes = 256 << 20
+
+// writeBuffers is how many chunks may wait for the disk.
+const writeBuffers = 8
 
 // dirStore is a store in the directory at this path. Other hosts and users may write there, so it follows no symbolic
 // link below that directory. Its mount may hang, so it opens regular files only as a [privatefile.File].
@@ -75,7 +79,7 @@ func (d dirStore) inDir(dir string, create, prune bool, work func(*os.File) erro
 	return work(sub)
 }
 
-func (d dirStore) Create(ctx context.Context, name string, body io.Reader, _ int64) (err error) {
+func (d dirStore) Create(ctx context.Context, name string, body io.Reader, sizeHint int64) (err error) {
 	// A concurrent Delete may remove the directory while it is still empty.
 	started := false
 	for range 10 {
@@ -88,7 +92,7 @@ func (d dirStore) Create(ctx context.Context, name string, body io.Reader, _ int
 			started = true
 			defer func() { _ = unix.Unlinkat(fd(dir), temp, 0) }()
 
-			if err := errors.Join(writeSynced(file, body), file.Close()); err != nil {
+			if err := errors.Join(writeSynced(file, body, sizeHint), file.Close()); err != nil {
 				return explain(err)
 			}
 			if err := ctx.Err(); err != nil {
@@ -106,33 +110,53 @@ func (d dirStore) Create(ctx context.Context, name string, body io.Reader, _ int
 	return err
 }
 
-// writeSynced copies body into file, and flushes it to disk.
-func writeSynced(file *privatefile.File, body io.Reader) error {
-	var writeback Writeback
-	write := writerFunc(func(p []byte) (n int, err error) {
-		err = file.Do(func(opened *os.File) error {
-			writeback.File = opened
-			n, err = writeback.Write(p)
-			return err
-		})
-		return n, err
-	})
+// writeSynced copies body into file, and flushes it to disk. It reads ahead, so that a slow write or flush does not stop the
+// work that produces body.
+func writeSynced(file *privatefile.File, body io.Reader, sizeHint int64) error {
+	filled, free := make(chan []byte, writeBuffers), make(chan []byte, writeBuffers)
+	for range writeBuffers {
+		free <- nil
+	}
+	written := make(chan error, 1)
+	go func() {
+		defer close(free)
+		written <- file.Do(func(opened *os.File) error { return writeChunks(opened, filled, free) })
+	}()
 
-	buffer := make([]byte, chunkBytes)
-	for {
-		n, err := io.CopyBuffer(write, io.LimitReader(body, syncBytes), buffer)
-		if err != nil {
-			return err
+	var readErr error
+	for chunk := range free {
+		if chunk == nil {
+			chunk = make([]byte, min(max(sizeHint, 4<<10), chunkBytes))
 		}
-		if err := file.Sync(); err != nil || n < syncBytes {
-			return err
+		size := cap(chunk)
+		if chunk, readErr = readPart(body, chunk[:size]); readErr != nil {
+			break
+		}
+		if filled <- chunk; len(chunk) < size {
+			break
 		}
 	}
+	close(filled)
+	return cmp.Or(<-written, readErr)
 }
 
-type writerFunc func([]byte) (int, error)
-
-func (f writerFunc) Write(p []byte) (int, error) { return f(p) }
+// writeChunks writes and flushes what it gets from filled, and passes the buffers on to free.
+func writeChunks(file *os.File, filled <-chan []byte, free chan<- []byte) error {
+	writeback, unsynced := Writeback{File: file}, 0
+	for chunk := range filled {
+		if _, err := writeback.Write(chunk); err != nil {
+			return err
+		}
+		free <- chunk
+		if unsynced += len(chunk); unsynced >= syncBytes {
+			if err := file.Sync(); err != nil {
+				return err
+			}
+			unsynced = 0
+		}
+	}
+	return file.Sync()
+}
 
 // Writeback writes to File, and has the kernel start flushing every few megabytes. The disk then works while the next
 // data is produced, and the final sync is short.
