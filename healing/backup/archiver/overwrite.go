@@ -11,7 +11,7 @@ import (
 const (
 	noConditionalWrites = "the server of backup.store has no conditional writes (If-None-Match), so one node could overwrite another's segment"
 	overwriteFix        = "Fix: use a store that has them, such as Amazon S3, MinIO or a shared directory, or set `backup.archive_binlogs: false`; full backups work here"
-	// probeInterval is how soon an upgrade of such a server is noticed.
+	// probeInterval is how soon a change of the server is noticed.
 	probeInterval = time.Hour
 )
 
@@ -22,11 +22,11 @@ type storeProbe struct {
 	overwrites bool
 }
 
-// probeStore finds out whether the store overwrites objects, unless that is known.
+// probeStore finds out whether the store overwrites objects, unless that is known from a recent probe.
 func (a *Archiver) probeStore(ctx context.Context) error {
 	cfg := a.opts.Config()
 	place := cfg.Store + " " + cfg.S3.Endpoint
-	if a.probed.store == place && (!a.probed.overwrites || time.Since(a.probed.at) < probeInterval) {
+	if a.probed.store == place && time.Since(a.probed.at) < probeInterval {
 		return nil
 	}
 

@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
@@ -30,10 +29,9 @@ type s3Store struct {
 	bucket string
 	prefix string // empty, or ending in a slash
 
-	credentials      *credentials.Credentials
-	transport        *idleTransport
-	retryLimit       time.Duration // with OutlastOutages
-	refusesCondition atomic.Bool   // the server does not implement If-None-Match
+	credentials *credentials.Credentials
+	transport   *idleTransport
+	retryLimit  time.Duration // with OutlastOutages
 }
 
 func newS3(bucket, prefix string, cfg config.S3) (*s3Store, error) {

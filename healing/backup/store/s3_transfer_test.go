@@ -137,7 +137,9 @@ func TestS3RepeatsOnlyWhatCanPass(t *testing.T) {
 		{501, "NotImplemented", false}, {507, "XMinioStorageFull", false}, {403, "AccessDenied", false}, {404, "NoSuchBucket", false},
 	} {
 		proxy.SetHook(func(w http.ResponseWriter, r *storetest.Request) {
-			proxy.SetHook(nil)
+			if r.Header.Get("If-None-Match") == "" || c.status != http.StatusNotImplemented { // else it is tried without that
+				proxy.SetHook(nil)
+			}
 			r.Refuse(w, c.status, c.code)
 		})
 		if err := put(OutlastOutages(t.Context()), s, fmt.Sprint("a/", i), nil); (err == nil) != c.passes {

@@ -117,16 +117,11 @@ func (u *upload) commit(ctx context.Context, opts minio.PutObjectOptions, reques
 	attempts := 0
 	err := u.retry(ctx, func() error {
 		attempts++
-		if !u.refusesCondition.Load() {
-			if err := request(ifAbsent); !isNotImplemented(err) {
-				return err
-			}
+		// The refusal is not remembered, so that a single one cannot cost later writes their condition.
+		if err := request(ifAbsent); !isNotImplemented(err) {
+			return err
 		}
-		err := request(opts)
-		if err == nil {
-			u.refusesCondition.Store(true)
-		}
-		return err
+		return request(opts)
 	})
 
 	// An earlier attempt may have succeeded without an answer. The name is then taken, and the multipart upload is gone.
