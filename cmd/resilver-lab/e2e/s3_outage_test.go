@@ -22,11 +22,15 @@ func TestBackupAndRestoreOutlastAnOutageOfTheStore(t *testing.T) {
 	c := upWithS3(t, lab.Options{Nodes: 2, DataMB: 100}, t.TempDir(), map[string]string{})
 	db2 := c.Node(2)
 
+	var uploads atomic.Int32 // of the archive; the probe begins one too
 	// outlast runs work, and begins the outage at the tenth request of op for the archive.
 	outlast := func(op string, work func()) map[string]storetest.Count {
 		var requests atomic.Int32
 		c.proxy.ResetCounts()
 		c.proxy.SetHook(func(w http.ResponseWriter, r *storetest.Request) {
+			if r.Op == "CreateMultipartUpload" && strings.Contains(r.Key, "data.tar") {
+				uploads.Add(1)
+			}
 			if r.Op == op && strings.Contains(r.Key, "data.tar") && requests.Add(1) == 10 {
 				c.proxy.SetOutage(storetest.Hang)
 				for i, next := range []storetest.Outage{storetest.Reset, storetest.SlowDown, storetest.NoOutage} {
@@ -43,13 +47,13 @@ func TestBackupAndRestoreOutlastAnOutageOfTheStore(t *testing.T) {
 		return c.proxy.Counts()
 	}
 
-	counts := outlast("UploadPart", func() { c.takeBackup(t) })
-	if clones := endedRebuildCount(t, db2); clones != 1 || counts["CreateMultipartUpload"].Requests != 1 {
-		t.Errorf("%d clones and %d uploads", clones, counts["CreateMultipartUpload"].Requests)
+	outlast("UploadPart", func() { c.takeBackup(t) })
+	if clones := endedRebuildCount(t, db2); clones != 1 || uploads.Load() != 1 {
+		t.Errorf("%d clones and %d uploads", clones, uploads.Load())
 	}
 
 	dir := filepath.Join(c.Dir, "restored")
-	counts = outlast("GetObject", func() {
+	counts := outlast("GetObject", func() {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
 		must(t, db2.RunResilver(ctx, "restore", c.backup, "--to", dir, "--config", db2.Config))

@@ -145,8 +145,9 @@ func TestRequestsOfAnIdleCluster(t *testing.T) {
 	})
 	c.awaitStatusWith(t, time.Minute, "HEALTHY", "restorable from")
 
+	// Each node probes every hour, and so does the archiver.
 	const listing = 2 // a replica's hourly one: the directories, and the backups
-	total := routine + daily + test + 24*len(c.Nodes)*probe + (len(c.Nodes)-1)*(4*keys+24*listing)
+	total := routine + daily + test + 24*(len(c.Nodes)+1)*probe + (len(c.Nodes)-1)*(4*keys+24*listing)
 	t.Logf("a day with a restore test has %d requests, %d of them for the archive and the listings", total, routine)
 	if total >= 10_000 {
 		t.Error("the limit is 10,000")
