@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"os/user"
@@ -75,6 +76,7 @@ func TestStoreWithoutConditionalWrites(t *testing.T) {
 		t.Fatalf("it has started an archive: %v", stored)
 	}
 
+	requireDoctorExplainsTheBucket(t, db2, proxy)
 	become(storetest.MinIO)
 	c.awaitArchived(t)
 	must(t, db1.ExecSQL(t.Context(), "INSERT INTO shop.notes VALUES (2)"))
@@ -240,4 +242,23 @@ func (s *bucketShell) mustRun(t *testing.T, script string) string {
 	said, err := s.run(t, script)
 	must(t, err)
 	return said
+}
+
+// requireDoctorExplainsTheBucket checks the warnings about a short lifecycle rule and a missing permission. It
+// replaces the proxy's hook.
+func requireDoctorExplainsTheBucket(t *testing.T, n *lab.Node, proxy *storetest.Proxy) {
+	t.Helper()
+	proxy.SetHook(func(w http.ResponseWriter, r *storetest.Request) {
+		if r.Op == "ListObjectsV2" {
+			r.Refuse(w, http.StatusForbidden, "AccessDenied")
+			return
+		}
+		expiry := time.Now().UTC().Add(3*24*time.Hour + time.Hour).Format(http.TimeFormat)
+		w.Header().Set("X-Amz-Expiration", `expiry-date="`+expiry+`", rule-id="old"`)
+		r.Forward(w)
+	})
+	_, said := runResilver(t, n, "doctor")
+	if !strings.Contains(said, "after 3 days") || !strings.Contains(said, "the permission s3:ListBucket") {
+		t.Errorf("doctor says:\n%s", said)
+	}
 }
