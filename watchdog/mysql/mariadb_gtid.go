@@ -154,7 +154,7 @@ func (mariaDB) setExecutedGTIDs(ctx context.Context, ss *session, set string) (s
 	if r.yes("log_bin") {
 		err := ss.run(ctx, slowTimeout,
 			// RESET MASTER waits for InnoDB's next flush of its redo log, which an idle server makes once a second.
-			statement{what: "flush the redo log", text: "FLUSH NO_WRITE_TO_BINLOG ENGINE LOGS"},
+			statement{what: "flush the redo log", text: "FLUSH LOCAL ENGINE LOGS"},
 			statement{what: "reset binary logs", text: "RESET MASTER"},
 			statement{"set gtid_binlog_state", "SET GLOBAL gtid_binlog_state = ?", []any{gtids.BinlogState()}})
 		if err != nil {
