@@ -115,7 +115,7 @@ func TestRestoreTestScheduler(t *testing.T) {
 				t.Errorf("result: %+v", c.raft.Backups.Test)
 			}
 			c.noIdentity = nil
-			c.require(2*day+2*time.Hour, "db3", "")
+			c.require(2*day+2*time.Hour+keyCheckInterval, "db3", "")
 		},
 		"a failure is retried, and stays until a test passes": func(t *testing.T, c *testingCluster) {
 			c.outcome = func(r *model.Record) { r.Outcome, r.Error = model.Failed, "segment 7 is damaged" }
