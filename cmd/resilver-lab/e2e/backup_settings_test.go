@@ -42,7 +42,7 @@ func TestNodeWithoutRecipientsWritesNoPlainText(t *testing.T) {
 	awaitVerdict := func(want string) {
 		t.Helper()
 		must(t, lab.WaitFor(t.Context(), 45*time.Second, "the verdict "+want, func(ctx context.Context) (bool, string) {
-			s, err := db2.Status(ctx)
+			s, err := db1.Status(ctx)
 			return strings.Contains(s.Verdict.Summary, want), fmt.Sprint(s.Verdict.Summary, err)
 		}))
 	}
