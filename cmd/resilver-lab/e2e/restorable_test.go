@@ -31,6 +31,9 @@ func upWithStock(t *testing.T, engine string, archive bool) *restoreLab {
 	must(t, c.Node(1).ExecSQL(t.Context(), "CREATE DATABASE IF NOT EXISTS shop",
 		"CREATE TABLE shop.stock (id INT PRIMARY KEY, n INT)", "INSERT INTO shop.stock VALUES (1, 10), (2, 20), (3, 30)"))
 	c.awaitReplicated(t)
+	// A new cluster's first scan would find drift that a test means to get into a backup, and turning semi-sync on
+	// reconnects the donor.
+	c.awaitStatusWith(t, 3*time.Minute, "verified by checksum: db2 at", ", db3 at", "; protected")
 	return c
 }
 
