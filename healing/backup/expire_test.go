@@ -169,11 +169,14 @@ func TestHoldIsRenewed(t *testing.T) {
 // hookedStore calls before ahead of each operation, with the number of that operation. An error fails the operation.
 type hookedStore struct {
 	store.Store
+	mu     sync.Mutex // a listing reads several manifests at once
 	count  int
 	before func(step int) error
 }
 
 func (s *hookedStore) step() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	s.count++
 	return s.before(s.count)
 }
