@@ -169,14 +169,16 @@ func TestHoldIsRenewed(t *testing.T) {
 // hookedStore calls before ahead of each operation, with the number of that operation. An error fails the operation.
 type hookedStore struct {
 	store.Store
-	mu     sync.Mutex // a listing reads several manifests at once
+	once   sync.Once
+	turn   chan struct{} // a listing reads several manifests at once, and a mutex would stop fake time
 	count  int
 	before func(step int) error
 }
 
 func (s *hookedStore) step() error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.once.Do(func() { s.turn = make(chan struct{}, 1) })
+	s.turn <- struct{}{}
+	defer func() { <-s.turn }()
 	s.count++
 	return s.before(s.count)
 }
