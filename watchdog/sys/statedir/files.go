@@ -42,11 +42,16 @@ func Sync(dir string) error {
 
 // Store atomically replaces the file at path with v, encoded as indented JSON. [Load] reads it back.
 func Store(path string, v any) error {
-	b, err := json.MarshalIndent(v, "", "  ")
+	b, err := encode(v)
 	if err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
-	return Save(path, append(b, '\n'))
+	return Save(path, b)
+}
+
+func encode(v any) ([]byte, error) {
+	b, err := json.MarshalIndent(v, "", "  ")
+	return append(b, '\n'), err
 }
 
 // Load decodes the JSON file at path, as written by [Store], into v. If there is no such file, exists is false and err
