@@ -39,9 +39,9 @@ type Options struct {
 	Server  *mysql.Server
 	Threads *threads.Owner
 	// Source returns the server's replication source, including the stored password.
-	Source   func(context.Context) (mysql.SourceConfig, error)
-	StateDir string
-	User     string // the replication account, at host '%'
+	Source func(context.Context) (mysql.SourceConfig, error)
+	Files  *statedir.Dir
+	User   string // the replication account, at host '%'
 	// SidecarPasswordFile holds the current password of the sidecar's account, which is also set at each start of the
 	// server. It is empty if that account has no password.
 	SidecarPasswordFile string
@@ -96,7 +96,7 @@ func New(opts Options) (*Reconciler, error) {
 	switch {
 	case opts.Server == nil || opts.Logger == nil:
 		return nil, errors.New("manage accounts: a server and a logger are required")
-	case opts.StateDir == "":
+	case opts.Files == nil:
 		return nil, errors.New("manage accounts: state_dir is required")
 	case opts.Source == nil, opts.DesiredPasswords == nil, opts.SecretHasQuorum == nil, opts.IsPrimary == nil, opts.NodesWithWrongAccount == nil:
 		return nil, errors.New("manage accounts: a required dependency is missing")
@@ -177,7 +177,7 @@ func (r *Reconciler) reconcileAll(ctx context.Context, result *State) []error {
 	if want == (Passwords{}) {
 		return nil
 	}
-	if err := r.progress.sessions.load(r.cleanupMarkerPath(), want.Replication); err != nil {
+	if err := r.progress.sessions.load(r.cleanupMarker(), want.Replication); err != nil {
 		return []error{err}
 	}
 
@@ -231,7 +231,7 @@ func (r *Reconciler) sourcesIfReady(ctx context.Context) ([]state.SourceStatus, 
 
 // checkNoRebuild returns an error if a rebuild of this node is in progress, or if its journal cannot be read.
 func (r *Reconciler) checkNoRebuild() error {
-	rebuild, err := journal.Load(r.opts.StateDir)
+	rebuild, err := journal.Load(r.opts.Files.Path)
 	if err != nil {
 		return err
 	}

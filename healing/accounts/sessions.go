@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -24,12 +23,12 @@ type sessionCleanup struct {
 	oldSessions []uint64  // the sessions that existed at startedAt, and still do
 }
 
-// cleanupMarkerPath returns the path of the file that records that the sessions opened with earlier replication
+// cleanupMarker returns the file that records that the sessions opened with earlier replication
 // passwords are gone. The file holds a digest of the password that was current when the last of those sessions ended.
 // While sessions are being killed, the file holds no digest. Otherwise a change back to the previous password would
 // match the old digest, and no sessions would be killed.
-func (r *Reconciler) cleanupMarkerPath() string {
-	return filepath.Join(r.opts.StateDir, "sessions-ended.json")
+func (r *Reconciler) cleanupMarker() *statedir.File[string] {
+	return statedir.Open[string](r.opts.Files, statedir.SessionsFile)
 }
 
 // passwordDigest returns a hash of the password that is safe to store, because the password is as random as a key.
@@ -37,27 +36,25 @@ func passwordDigest(password secret.Secret) string {
 	return fmt.Sprintf("%x", sha256.Sum256([]byte("resilver sessions "+password.Reveal())))
 }
 
-// load sets c.done if no replication session with an earlier password is left to kill. It learns that from the file at
-// markerPath, which holds a digest of the password for which the old sessions were last killed. Only the first
-// successful call reads the file. A missing file means that this is the first run, so there was no earlier password;
+// load sets c.done if no replication session with an earlier password is left to kill. It learns that from marker,
+// which holds a digest of the password for which the old sessions were last killed. Only the first successful call
+// has an effect. A missing file means that this is the first run, so there was no earlier password;
 // load then creates the file. An unreadable file leaves c.done false. That is harmless, because a replica whose session
 // is killed just logs in again.
-func (c *sessionCleanup) load(markerPath string, password secret.Secret) error {
+func (c *sessionCleanup) load(marker *statedir.File[string], password secret.Secret) error {
 	if c.loaded || password.IsZero() {
 		return nil
 	}
 
-	var cleanedDigest string
-	exists, err := statedir.Load(markerPath, &cleanedDigest)
-	if err == nil && !exists {
-		cleanedDigest = passwordDigest(password)
-		if err := statedir.Store(markerPath, cleanedDigest); err != nil {
-			return err
-		}
+	if !marker.Exists() {
+		marker.Set(passwordDigest(password))
+	}
+	if err := marker.Flush(statedir.NoTimeout); err != nil {
+		return err
 	}
 
 	c.loaded = true
-	c.done = cleanedDigest == passwordDigest(password)
+	c.done = marker.Get() == passwordDigest(password)
 	return nil
 }
 
@@ -93,7 +90,7 @@ func (r *Reconciler) killOldSessions(ctx context.Context, cleanup *sessionCleanu
 		return err
 	}
 	if cleanup.startedAt.IsZero() {
-		if err := statedir.Store(r.cleanupMarkerPath(), ""); err != nil {
+		if err := r.cleanupMarker().Commit(statedir.NoTimeout, func(digest *string) { *digest = "" }); err != nil {
 			return err
 		}
 		cleanup.startedAt = time.Now()
@@ -116,5 +113,5 @@ func (r *Reconciler) killOldSessions(ctx context.Context, cleanup *sessionCleanu
 			"account", r.opts.User, "sessions", len(cleanup.oldSessions))
 	}
 
-	return statedir.Store(r.cleanupMarkerPath(), passwordDigest(r.progress.want.Replication))
+	return r.cleanupMarker().Commit(statedir.NoTimeout, func(digest *string) { *digest = passwordDigest(r.progress.want.Replication) })
 }

@@ -2,12 +2,10 @@ package notify
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -16,9 +14,6 @@ import (
 	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/statedir"
 )
-
-// stateFile holds the outbox. It never contains the URL.
-const stateFile = "notify.json"
 
 const (
 	observeEvery = time.Second
@@ -47,7 +42,7 @@ const (
 // Options of a Notifier. All are required.
 type Options struct {
 	Cluster, Node string
-	StateDir      string
+	Files         *statedir.Dir
 	Observe       func() Snapshot
 	// Peers returns the ledgers of the other nodes that respond before ctx ends.
 	Peers func(ctx context.Context) []model.NotificationLedger
@@ -59,8 +54,8 @@ type Options struct {
 
 // Notifier watches the cluster and sends its messages.
 type Notifier struct {
-	opts   Options
-	writes statedir.Queue
+	opts Options
+	file *statedir.File[outbox] // never contains the URL
 
 	mu             sync.Mutex // never held during I/O
 	outbox         outbox
@@ -79,22 +74,15 @@ type Failure struct {
 // New returns a Notifier with the queued messages that an earlier process has saved. It sends nothing until
 // [Notifier.Run] is called.
 func New(o Options) (*Notifier, error) {
-	if o.Cluster == "" || o.Node == "" || o.StateDir == "" || o.Observe == nil || o.Peers == nil || o.Send == nil || o.Count == nil || o.Logger == nil {
+	if o.Cluster == "" || o.Node == "" || o.Files == nil || o.Observe == nil || o.Peers == nil || o.Send == nil || o.Count == nil || o.Logger == nil {
 		return nil, errors.New("notify: an option is missing")
 	}
 
-	n := &Notifier{opts: o}
-	if _, err := statedir.Load(n.outboxPath(), &n.outbox); err != nil {
-		o.Logger.Warn("cannot read the webhook's saved state; current problems may be reported again", "error", err)
-		n.outbox = outbox{}
-	}
+	file := statedir.Open[outbox](o.Files, statedir.OutboxFile)
+	n := &Notifier{opts: o, file: file, outbox: file.Get()}
 	n.outbox.prepare(o.Cluster, o.Node, time.Now())
 	return n, nil
 }
-
-// outboxPath returns the path of the file in which the outbox (the message queue and the record of sent messages) is
-// saved.
-func (n *Notifier) outboxPath() string { return filepath.Join(n.opts.StateDir, stateFile) }
 
 // Run observes the cluster and sends messages until ctx is done, which also cancels a running request. It always
 // returns nil: failed webhook requests and failed writes of the state file are only logged.
@@ -114,7 +102,7 @@ func (n *Notifier) Run(ctx context.Context) error {
 
 	sender.Wait()
 	n.save()
-	n.writes.Wait()
+	_ = n.file.Flush(statedir.NoTimeout)
 	return nil
 }
 
@@ -140,21 +128,10 @@ func (n *Notifier) observe() (idle bool) {
 func (n *Notifier) save() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if !n.outbox.changed {
-		return
+	if n.outbox.changed {
+		n.outbox.changed = false
+		n.file.Set(n.outbox)
 	}
-	n.outbox.changed = false
-
-	encoded, err := json.Marshal(&n.outbox) // now, because the write may run much later
-	n.writes.Submit(func() error {
-		if err == nil {
-			err = statedir.Store(n.outboxPath(), json.RawMessage(encoded))
-		}
-		if err != nil {
-			n.opts.Logger.Warn("cannot save the webhook's state; a restart may repeat or lose messages", "error", err)
-		}
-		return nil
-	})
 }
 
 // Ledger returns what the other nodes need to know to avoid sending duplicate webhook messages. Delivered records the

@@ -20,6 +20,7 @@ import (
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -73,8 +74,9 @@ func (c *cluster) start(names ...string) {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			c.t.Fatal(err)
 		}
+		log := slog.New(slog.DiscardHandler)
 		n, err := New(Options{
-			Cluster: "orders", Node: name, StateDir: dir, Logger: slog.New(slog.DiscardHandler), Send: c.send, Count: c.count,
+			Cluster: "orders", Node: name, Files: &statedir.Dir{Path: dir, Logger: log}, Logger: log, Send: c.send, Count: c.count,
 			Observe: func() Snapshot { return c.snapshot(name) },
 			Peers:   func(context.Context) []model.NotificationLedger { return c.ledgers(name) },
 		})

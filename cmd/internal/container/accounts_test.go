@@ -26,6 +26,7 @@ import (
 	"resilver/healing/node/threads/threadstest"
 	"resilver/healing/rebuild/boot"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/sys/statedir"
 	"resilver/watchdog/sys/testtier"
 )
 
@@ -150,7 +151,7 @@ func (c *accountCluster) setUpNode(at *lab.Node) *accountNode {
 	n.threads = threadstest.Owner(n.db, state)
 	n.reconciler, err = accounts.New(accounts.Options{
 		Threads: n.threads,
-		Server:  n.db, Source: mysqld.LiveServer{Server: n.db}.SourceConfig, StateDir: state, User: clustersecret.ReplicationUser, SidecarPasswordFile: n.passwordFile, Logger: log,
+		Server:  n.db, Source: mysqld.LiveServer{Server: n.db}.SourceConfig, Files: &statedir.Dir{Path: state, Logger: log}, User: clustersecret.ReplicationUser, SidecarPasswordFile: n.passwordFile, Logger: log,
 		DesiredPasswords: c.desiredPasswords, IsPrimary: func() bool { return primary },
 		SecretHasQuorum: func(context.Context) bool { c.quorumChecks.Add(1); return c.secretHasQuorum.Load() },
 		NodesWithWrongAccount: func(context.Context) (names []string) {

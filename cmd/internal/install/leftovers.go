@@ -11,6 +11,7 @@ import (
 	"resilver/cmd/internal/bundle"
 	"resilver/config/quote"
 	"resilver/healing/node/datadir"
+	"resilver/watchdog/sys/statedir"
 )
 
 // This file determines what remains on a node once the units are gone, and what a purge removes. The operator chooses
@@ -28,13 +29,6 @@ type KeptPath struct {
 // gone by then, so deploy/packages/removed.sh reads this file.
 const leftoversFile = bundle.ConfigDir + "uninstalled"
 
-// stateFiles are the names of the files in state_dir, as docs/files.md lists them.
-var stateFiles = strings.Fields(`attach.secret backup.json closed.json confirmed.json copy.json corrections.json crash.json cures.json dataless.json
-	ended-secrets.json events.json events.log events.log.1 external-source.json fence.json fence.lease first-start.json follow.json
-	gossip.key heals.json hold.json journal.json journal.reserve last.json lock mysql.password notify.json on-role.json own.json
-	proven.json restart.json role.json scan.json sessions-ended.json source-account.secret starts-closed.env supervise.sock threads-stopped.json
-	threads.json virtual-ip.json wiped.json witness.json`)
-
 // isOwnStateEntry reports whether resilver created this entry of the sidecar's state directory, dir.
 func isOwnStateEntry(dir string, entry fs.DirEntry) bool {
 	name := entry.Name()
@@ -47,7 +41,7 @@ func isOwnStateEntry(dir string, entry fs.DirEntry) bool {
 	if tempName, isTemp := strings.CutPrefix(name, "."); isTemp {
 		name = strings.TrimRight(tempName, "0123456789")
 	}
-	return !entry.IsDir() && (slices.Contains(stateFiles, name) || name == "trial.json")
+	return !entry.IsDir() && (slices.Contains(statedir.Names(), name) || name == "trial.json")
 }
 
 // isOwnStagingEntry reports whether resilver created this entry of the directory for clones, which the configuration

@@ -144,7 +144,7 @@ func (p *planner) planOptions(ctx context.Context) error {
 // when it first runs. But mysqld may restart before then, and the sidecar would see only a read-only server.
 func (p *planner) planWritableRecord() {
 	s := p.Server
-	stateFile := filepath.Join(p.Config.StateDir, role.StateFile)
+	stateFile := statedir.RoleFile.In(p.Config.StateDir)
 	isWritablePrimary := s.Observation.Writable() && !s.IsReplica() && !s.isNewReplica
 	if !isWritablePrimary || p.exists(stateFile) {
 		return

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
 	"strings"
 
 	"resilver/cmd/internal/bundle"
@@ -17,11 +16,7 @@ import (
 // This file handles the key node.virtual_ip and the address itself. virtualip_units.go grants the capabilities for it,
 // and listenaddress.go makes sure that mysqld listens on it.
 
-const (
-	virtualIPKey = "node.virtual_ip"
-	// virtualIPStateFile is where the sidecar records the value of the key that it last started with.
-	virtualIPStateFile = "virtual-ip.json"
-)
+const virtualIPKey = "node.virtual_ip"
 
 // address returns the object that checks for, adds and removes the virtual IP on this host. Tests replace it through
 // m.Address.
@@ -36,7 +31,7 @@ func (m Machine) address(virtualIP config.VirtualIP) vip.Address {
 func (p *planner) sidecarVirtualIP() config.VirtualIP {
 	var saved string
 	// An unreadable file counts as no address. The sidecar treats it the same way, and reports the error.
-	_, _ = statedir.Load(filepath.Join(p.Root+p.Config.StateDir, virtualIPStateFile), &saved)
+	_, _ = statedir.Load(statedir.VirtualIPFile.In(p.Root+p.Config.StateDir), &saved)
 	virtualIP, _ := config.ParseVirtualIP(saved)
 	return virtualIP
 }

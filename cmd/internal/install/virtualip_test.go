@@ -9,6 +9,7 @@ import (
 	"resilver/cmd/internal/bundle"
 	"resilver/config"
 	"resilver/healing/topology/vip"
+	"resilver/watchdog/sys/statedir"
 )
 
 const (
@@ -62,7 +63,7 @@ func (h *fakeHost) write(path, text string) {
 // hexadecimal.
 func (h *fakeHost) setRunning(virtualIP, capabilities string) {
 	h.t.Helper()
-	h.write(config.Default().StateDir+"/"+virtualIPStateFile, `"`+virtualIP+`"`)
+	h.write(statedir.VirtualIPFile.In(config.Default().StateDir), `"`+virtualIP+`"`)
 	h.write("/proc/7/status", "CapEff:\t"+capabilities+"\n")
 }
 

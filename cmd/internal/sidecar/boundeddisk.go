@@ -2,9 +2,6 @@ package sidecar
 
 import (
 	"context"
-	"maps"
-	"slices"
-	"sync"
 
 	"resilver/healing"
 	"resilver/healing/node/mysqld"
@@ -22,34 +19,13 @@ type boundedDisk struct {
 	dataless      statedir.Reader[model.DatalessGTIDs]
 	prerequisites statedir.Reader[[]string]
 	readOnlyStart mysqld.ReadOnlyStart
-
-	mu     sync.Mutex
-	queues map[string]*statedir.Queue
+	clearErrant   statedir.Queue
 }
 
-// queue returns the queue for the writes to one file.
-func (d *boundedDisk) queue(name string) *statedir.Queue {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.queues == nil {
-		d.queues = map[string]*statedir.Queue{}
-	}
-	if d.queues[name] == nil {
-		d.queues[name] = &statedir.Queue{}
-	}
-	return d.queues[name]
-}
-
-// wait returns once all queued writes to state_dir have completed. The sidecar calls it before it unlocks state_dir, so
+// wait returns once its queued writes to state_dir have completed. The sidecar calls it before it unlocks state_dir, so
 // that a late write cannot overwrite a file of the next sidecar process.
 func (d *boundedDisk) wait() {
-	d.mu.Lock()
-	queues := slices.Collect(maps.Values(d.queues))
-	d.mu.Unlock()
-
-	for _, q := range queues {
-		q.Wait()
-	}
+	d.clearErrant.Wait()
 	d.readOnlyStart.Wait()
 }
 

@@ -142,8 +142,7 @@ func (s *Sidecar) buildRecorder() (err error) {
 		MaxProbeGap: s.maxReportAge(),
 		Logger:      s.opts.Logger,
 	})
-	s.crashes = mysqld.NewCrashDetector(s.cfg.StateDir, mysqld.LiveServer{Server: s.server}, s.recorder, s.opts.Logger)
-	s.onStop("writes of the crash record", func() error { s.crashes.Wait(); return nil })
+	s.crashes = mysqld.NewCrashDetector(s.files, mysqld.LiveServer{Server: s.server}, s.recorder, s.opts.Logger)
 	return err
 }
 
@@ -151,6 +150,7 @@ func (s *Sidecar) buildRecorder() (err error) {
 func (s *Sidecar) buildLoop() (err error) {
 	last, _ := s.recorder.LastSeen() // the recorder has logged the error
 	enforcer := s.newReadOnlyEnforcer()
+	remedies := statedir.Open[model.RemedyHistory](s.files, statedir.RemediesFile)
 
 	s.loop, err = watchdog.NewLoop(watchdog.LoopOptions{
 		Node:      s.cfg.Node.Name,
@@ -173,8 +173,8 @@ func (s *Sidecar) buildLoop() (err error) {
 		Confirmer:  s.confirmer,
 		Logger:     s.opts.Logger,
 
-		SavedRemedies:    loadState[model.RemedyHistory](s, remediesFile),
-		SaveRemedies:     func(history model.RemedyHistory) { s.saveState(remediesFile, history) },
+		SavedRemedies:    remedies.Get(),
+		SaveRemedies:     remedies.Set,
 		SavedObservation: last.Observation,
 		SaveObservation:  s.recorder.RecordProbe,
 		OnObservation:    s.onObservation,
@@ -221,7 +221,7 @@ func (s *Sidecar) onObservation(obs state.Observation, nodeState state.State, de
 	s.metrics.setServesWrites(isWritablePrimary && !nodeState.CannotCommit())
 	if isWritablePrimary && !s.wasWritablePrimary {
 		// After a promotion, this node's errant transactions are part of the cluster's history.
-		if err := s.disk.queue("errant transactions").Write(statedir.ShortTimeout, s.clearErrant); err != nil {
+		if err := s.disk.clearErrant.Write(statedir.ShortTimeout, s.clearErrant); err != nil {
 			s.opts.Logger.Warn("cannot clear the record of errant transactions after promotion", "error", err)
 		}
 	}

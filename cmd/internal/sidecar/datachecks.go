@@ -18,7 +18,7 @@ import (
 func (s *Sidecar) buildDataChecks() (err error) {
 	maxReportAge := s.maxReportAge()
 	s.historyLoss, err = historyloss.New(historyloss.Options{
-		StateDir:     s.cfg.StateDir,
+		Files:        s.files,
 		Node:         s.cfg.Node.Name,
 		Interval:     s.cfg.Probe.Interval,
 		MaxReportAge: maxReportAge,
@@ -147,7 +147,7 @@ func (s *Sidecar) missingDataReasons(ctx context.Context) (reasons []string) {
 func (s *Sidecar) buildDataless() error {
 	s.datalessTracker = dataless.New(dataless.Options{
 		Node:         s.cfg.Node.Name,
-		StateDir:     s.cfg.StateDir,
+		Files:        s.files,
 		MaxReportAge: s.maxReportAge(),
 		Server:       s.server,
 		Peers:        s.peerPort.Client(),

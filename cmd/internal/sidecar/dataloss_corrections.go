@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // A Raft leader of an older release drops [state.Missing.SemiSyncSkipped] from a count of lost transactions. The
@@ -32,15 +33,11 @@ func (c correction) describes(change state.RoleChange) bool {
 // failover already. Callers use it if the count says that acknowledged writes may be among those transactions. A Raft
 // leader of an older release does not store that warning, so resendCorrections may have to send the count again.
 func (s *Sidecar) saveCorrection(change state.RoleChange, missing state.Missing) {
-	saved := loadState[[]correction](s, correctionsFile)
-	if slices.ContainsFunc(saved, func(c correction) bool { return c.describes(change) }) {
-		return
-	}
-	s.saveState(correctionsFile, append(saved, correction{
-		StartEpoch: change.StartEpoch,
-		FailedAt:   change.Failover.LastAliveAt,
-		Missing:    missing,
-	}))
+	statedir.Open[[]correction](s.files, statedir.CorrectionsFile).Update(func(saved *[]correction) {
+		if !slices.ContainsFunc(*saved, func(c correction) bool { return c.describes(change) }) {
+			*saved = append(*saved, correction{StartEpoch: change.StartEpoch, FailedAt: change.Failover.LastAliveAt, Missing: missing})
+		}
+	})
 }
 
 // correctedFailovers returns the failovers for which this node has saved a correction that Raft lacks. A correction is
@@ -48,7 +45,7 @@ func (s *Sidecar) saveCorrection(change state.RoleChange, missing state.Missing)
 // the failovers as Raft has them. The results are copies, in which the correction replaces Raft's count.
 func (s *Sidecar) correctedFailovers(recorded []state.RoleChange) []state.RoleChange {
 	var corrected []state.RoleChange
-	for _, c := range loadState[[]correction](s, correctionsFile) {
+	for _, c := range statedir.Open[[]correction](s.files, statedir.CorrectionsFile).Get() {
 		i := slices.IndexFunc(recorded, c.describes)
 		if i < 0 || !c.Missing.Supersedes(recorded[i].Failover.Missing) {
 			continue

@@ -5,14 +5,14 @@ import (
 	"testing"
 	"time"
 
-	"resilver/config"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 func TestCorrectionIsResentUntilTheClusterHasIt(t *testing.T) {
-	cfg := &config.Config{StateDir: t.TempDir()}
+	dir := t.TempDir()
 	start := func() *Sidecar {
-		return &Sidecar{member: member{cfg: cfg, opts: Options{Logger: slog.New(slog.DiscardHandler)}}}
+		return &Sidecar{member: member{files: &statedir.Dir{Path: dir, Logger: slog.New(slog.DiscardHandler)}}}
 	}
 	failedAt := time.Now()
 	failover := func(epoch uint64, at time.Time, missing state.Missing) state.RoleChange {

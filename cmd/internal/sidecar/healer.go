@@ -56,6 +56,7 @@ func (s *Sidecar) preflightOptions(methods []method.Method) preflight.Options {
 	return preflight.Options{
 		Instance: mysqld.Instance{
 			StateDir:       cfg.StateDir,
+			Files:          s.files,
 			Socket:         cfg.MySQL.Socket,
 			Server:         mysqld.LiveServer{Server: s.server},
 			Machine:        mysqld.Host{Listener: s.server.ListenerPID},

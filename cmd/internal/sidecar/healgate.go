@@ -9,6 +9,7 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
+	"resilver/watchdog/sys/statedir"
 )
 
 // healGateCheckTimeout limits one run of the heal gate's checks.
@@ -20,18 +21,18 @@ const healGateRetryInterval = time.Minute
 // healGate delays healing on a node whose own configuration says policy.mode: observe, after an operator has set the
 // mode to heal for the whole cluster. The node starts to heal once none of the checks of `resilver doctor` fails.
 type healGate struct {
-	sidecar *Sidecar
+	sidecar   *Sidecar
+	passedFor *statedir.File[state.Stamp] // the time of the cluster-wide setting for which the checks have passed
 
 	mu            sync.Mutex
-	passedFor     state.Stamp // the time of the cluster-wide setting for which the checks have passed
-	failureReason string      // why the latest checks failed
+	failureReason string // why the latest checks failed
 }
 
 // buildHealGate builds the component that makes this node pass the checks of `resilver doctor` before it leaves observe
 // mode. That applies when an operator switches the whole cluster to heal mode. A pass that an earlier run of the
 // sidecar has saved still counts.
 func (s *Sidecar) buildHealGate() error {
-	s.healGate = &healGate{sidecar: s, passedFor: loadState[state.Stamp](s, healGateFile)}
+	s.healGate = &healGate{sidecar: s, passedFor: statedir.Open[state.Stamp](s.files, statedir.HealGateFile)}
 	return nil
 }
 
@@ -56,7 +57,7 @@ func (g *healGate) waitReason() (reason string, checking bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 
-	if requestedAt.IsZero() || requestedAt.Equal(g.passedFor.Time) {
+	if requestedAt.IsZero() || requestedAt.Equal(g.passedFor.Get().Time) {
 		return "", false
 	}
 	if g.failureReason == "" {
@@ -101,15 +102,12 @@ func (g *healGate) runChecks(ctx context.Context, requestedAt state.Stamp) bool 
 
 	passed := failure == ""
 	if passed {
-		g.sidecar.saveState(healGateFile, requestedAt)
+		g.passedFor.Set(requestedAt)
 		g.sidecar.opts.Logger.Info("healing enabled by the cluster-wide policy.mode")
 	}
 
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.failureReason = failure
-	if passed {
-		g.passedFor = requestedAt
-	}
 	return passed
 }

@@ -35,6 +35,7 @@ type member struct {
 	cfg  *config.Config // as in the file; see currentConfig for the keys that can change
 	opts Options
 
+	files         *statedir.Dir
 	settings      *settings
 	secretsDigest [sha256.Size]byte // of the secret files at the start; see Reload
 	peerPort      *peer.Port
@@ -76,7 +77,7 @@ func (s *member) build(steps ...func() error) error {
 const lockTimeout = 5 * time.Second
 
 // lockStateDir creates the state directory and locks it until stop is called. The lock keeps out a second sidecar and
-// `resilver finish`.
+// `resilver finish`. Queued writes end before the directory is unlocked.
 func (s *member) lockStateDir() error {
 	if err := os.MkdirAll(s.cfg.StateDir, 0o700); err != nil {
 		return fmt.Errorf("create state_dir: %w", err)
@@ -86,6 +87,9 @@ func (s *member) lockStateDir() error {
 		return err
 	}
 	s.onStop("lock on state_dir", unlock)
+
+	s.files = &statedir.Dir{Path: s.cfg.StateDir, Logger: s.opts.Logger}
+	s.onStop("writes of state files", func() error { s.files.Wait(); return nil })
 	return nil
 }
 

@@ -12,12 +12,12 @@ import (
 )
 
 // buildThreads builds the component that decides which part of the sidecar may stop and start the replication threads.
-// That component records on disk which parts currently keep the threads stopped. The sidecar waits for those disk
-// writes before it exits. The callbacks use components that are built later.
+// That component records on disk which parts currently keep the threads stopped. The callbacks use components
+// that are built later.
 func (s *Sidecar) buildThreads() error {
 	s.threads = threads.New(threads.Options{
 		Server:  s.server,
-		Store:   threads.StateDir(s.cfg.StateDir),
+		Files:   s.files,
 		Primary: func() *state.PrimaryRecord { return s.raft.Primary() },
 		CheckRefetch: func(ctx context.Context) error {
 			return s.remediator.CheckRefetchSafe(ctx, state.SourceName(s.gossip.View(), s.cfg.Node.Name))
@@ -25,7 +25,6 @@ func (s *Sidecar) buildThreads() error {
 		CheckReleased: func(ctx context.Context) error { return s.role.CheckRelayLogReleased(ctx) },
 		Logger:        s.opts.Logger,
 	})
-	s.onStop("writes of the thread holds", func() error { s.threads.Wait(); return nil })
 	return nil
 }
 

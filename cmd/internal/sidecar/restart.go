@@ -18,6 +18,7 @@ func (s *Sidecar) buildRestart() error {
 		Node:         s.cfg.Node.Name,
 		Server:       s.server,
 		Instance:     &s.instance,
+		Files:        s.files,
 		Leases:       s.raft,
 		Threads:      s.threads,
 		Role:         s.role,

@@ -3,8 +3,6 @@ package sidecar
 import (
 	"context"
 	"errors"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -21,6 +19,7 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // buildRole builds the components that keep this node in its replication role (primary or replica), and that run
@@ -29,10 +28,12 @@ import (
 func (s *Sidecar) buildRole() error {
 	triggerProbe := func() { s.loop.TriggerProbe() }
 
+	// A sidecar that restarts without a quorum relies on the start time of the mysqld for which one confirmed the primary.
+	confirmed := statedir.Open[state.Stamp](s.files, statedir.ConfirmedFile)
 	s.confirmer = role.NewConfirmer(role.ConfirmerOptions{
 		Consensus: s.raft,
-		Saved:     loadState[state.Stamp](s, confirmedFile).Time,
-		Save:      func(startedAt time.Time) { s.saveState(confirmedFile, state.StampOf(startedAt)) },
+		Saved:     confirmed.Get().Time,
+		Save:      func(startedAt time.Time) { confirmed.Set(state.StampOf(startedAt)) },
 		Logger:    s.opts.Logger,
 	})
 
@@ -41,6 +42,7 @@ func (s *Sidecar) buildRole() error {
 		virtualIP = s.virtualIP
 	}
 
+	roleState := s.openRoleState()
 	s.exceptions = &exceptionWatcher{sidecar: s}
 	s.role = role.New(role.Options{
 		Exceptions:         s.exceptions,
@@ -83,8 +85,8 @@ func (s *Sidecar) buildRole() error {
 		},
 		TriggerProbe: triggerProbe,
 		OnConfirmed:  s.confirmer.MarkConfirmed,
-		InitialState: s.loadRoleState(),
-		SaveState:    func(saved role.PersistentState) { s.saveState(roleFile, saved) },
+		InitialState: roleState.Get(),
+		SaveState:    roleState.Set,
 		Failpoint:    s.opts.Failpoint,
 		Logger:       s.opts.Logger,
 	})
@@ -103,7 +105,7 @@ func (s *Sidecar) buildRole() error {
 
 	s.externalSource.Init(external.Options{
 		Node:        s.cfg.Node.Name,
-		StateDir:    s.cfg.StateDir,
+		Files:       s.files,
 		Server:      s.server,
 		Consensus:   s.raft,
 		View:        s.gossip.View,
@@ -115,10 +117,11 @@ func (s *Sidecar) buildRole() error {
 		Logger:       s.opts.Logger,
 	})
 
+	hookState := statedir.Open[role.HookState](s.files, statedir.HookFile)
 	s.roleHook = &role.Hook{
 		Exec:         s.runRoleHook,
-		Last:         loadState[role.HookState](s, hookFile),
-		SaveState:    func(saved role.HookState) { s.saveState(hookFile, saved) },
+		Last:         hookState.Get(),
+		SaveState:    hookState.Set,
 		TriggerProbe: triggerProbe,
 		Logger:       s.opts.Logger,
 	}
@@ -164,17 +167,16 @@ func (s *Sidecar) newReadOnlyEnforcer() *role.ReadOnlyEnforcer {
 	}
 }
 
-// loadRoleState returns the state that package role saved in role.json. Earlier releases did not write that file. If it
+// openRoleState opens role.json, in which package role saves its state. Earlier releases did not write that file. If it
 // is missing, the state is derived from the last saved probe of mysqld. It is then saved at once, because the next
 // probe overwrites the saved one.
-func (s *Sidecar) loadRoleState() role.PersistentState {
-	saved := loadState[role.PersistentState](s, roleFile)
-	if _, err := os.Stat(filepath.Join(s.cfg.StateDir, roleFile.name)); err != nil {
+func (s *Sidecar) openRoleState() *statedir.File[role.PersistentState] {
+	file := statedir.Open[role.PersistentState](s.files, statedir.RoleFile)
+	if !file.Exists() {
 		last, _ := s.recorder.LastSeen() // the recorder has logged the error
-		saved = role.StateFromLastSeen(last.Observation, last.Role)
-		s.saveState(roleFile, saved)
+		file.Set(role.StateFromLastSeen(last.Observation, last.Role))
 	}
-	return saved
+	return file
 }
 
 // selfAsPeer returns this node's current state in the form in which peers report theirs.

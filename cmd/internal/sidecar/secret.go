@@ -60,7 +60,7 @@ func (s *Sidecar) buildSecret() (err error) {
 		Server:              s.server,
 		Threads:             s.threads,
 		Source:              mysqld.LiveServer{Server: s.server}.SourceConfig,
-		StateDir:            s.cfg.StateDir,
+		Files:               s.files,
 		Logger:              s.opts.Logger,
 		User:                clustersecret.ReplicationUser,
 		SidecarPasswordFile: s.cfg.MySQL.PasswordFile,

@@ -19,11 +19,12 @@ import (
 // when another node becomes the primary.
 func (s *Sidecar) buildVirtualIP() error {
 	configured, isSet := s.cfg.VirtualIP()
-	if saved := loadState[string](s, virtualIPFile); saved != configured.String() {
+	file := statedir.Open[string](s.files, statedir.VirtualIPFile)
+	if saved := file.Get(); saved != configured.String() {
 		if err := removeFormerVirtualIP(saved, configured); err != nil {
 			s.opts.Logger.Error("cannot remove the former virtual IP; remove it with `ip address delete`", "address", saved, "error", err)
 		} else {
-			s.saveState(virtualIPFile, configured.String())
+			file.Set(configured.String())
 		}
 	}
 	if !isSet {

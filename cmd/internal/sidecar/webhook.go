@@ -24,14 +24,14 @@ func (s *member) buildNotifier() (err error) {
 
 	s.webhook = notify.NewWebhook(s.cfg.Notify, http.ProxyFromEnvironment)
 	s.notifier, err = notify.New(notify.Options{
-		Cluster:  s.cfg.Cluster.Name,
-		Node:     s.cfg.Node.Name,
-		StateDir: s.cfg.StateDir,
-		Logger:   s.opts.Logger,
-		Observe:  s.notifierSnapshot,
-		Peers:    s.fetchPeerLedgers,
-		Send:     s.webhook.Send,
-		Count:    s.nodeMetrics.countWebhook,
+		Cluster: s.cfg.Cluster.Name,
+		Node:    s.cfg.Node.Name,
+		Files:   s.files,
+		Logger:  s.opts.Logger,
+		Observe: s.notifierSnapshot,
+		Peers:   s.fetchPeerLedgers,
+		Send:    s.webhook.Send,
+		Count:   s.nodeMetrics.countWebhook,
 	})
 	return err
 }

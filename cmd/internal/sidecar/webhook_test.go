@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"resilver/config"
+	"resilver/watchdog/sys/statedir"
 )
 
 // TestWrongWebhookFormatIsReported uses a receiver that accepts everything, at a path like Mattermost's.
@@ -30,6 +31,7 @@ func TestWrongWebhookFormatIsReported(t *testing.T) {
 		cfg.Cluster.Name, cfg.Node.Name, cfg.StateDir = "orders", "db1", t.TempDir()
 		cfg.Notify = config.Notify{WebhookFile: file, WebhookFormat: format}
 		s := &member{cfg: cfg, opts: Options{Logger: slog.New(slog.DiscardHandler)}}
+		s.files = &statedir.Dir{Path: cfg.StateDir, Logger: s.opts.Logger}
 		s.nodeMetrics = newMemberMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, "test")
 		if err := s.buildNotifier(); err != nil {
 			t.Fatal(err)

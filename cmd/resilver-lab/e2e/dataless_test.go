@@ -15,6 +15,7 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/series/seriestest"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // datalessCase runs a tracker on db2, whose primary is dead and was last seen with db1's GTIDs.
@@ -34,7 +35,7 @@ func (deadPeers) Objects(context.Context, string) ([]string, error) { return nil
 // tracker starts from what is stored, as a restarted sidecar does.
 func (d *datalessCase) tracker() *dataless.Tracker {
 	return dataless.New(dataless.Options{
-		Node: "db2", StateDir: d.stateDir, MaxReportAge: time.Minute, Server: d.own, Peers: deadPeers{},
+		Node: "db2", Files: &statedir.Dir{Path: d.stateDir, Logger: slog.New(slog.DiscardHandler)}, MaxReportAge: time.Minute, Server: d.own, Peers: deadPeers{},
 		LastSeen: func() (mysqld.LastSeen, error) {
 			return mysqld.LastSeen{Datadir: d.db2.Datadir, Paths: d.paths, Observation: d.own.Observe(d.Context())}, nil
 		},

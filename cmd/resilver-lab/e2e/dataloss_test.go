@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/healing/node/mysqld"
+	"resilver/watchdog/sys/statedir"
 )
 
 // TestDataLossStaysInView follows an operator through an asynchronous failover that loses 250 transactions.
@@ -86,7 +86,7 @@ func TestDataLossIsNotRuledOutWithoutEvidence(t *testing.T) {
 			r := incident{fastLab: true, async: true, clients: 1, mysqld: c.options}.start(t, lab.MariaDB)
 			r.failOverLosing(0)
 			if c.forgetsRuns {
-				must(t, os.Remove(filepath.Join(r.db1.StateDir(), mysqld.CrashFile)))
+				must(t, os.Remove(statedir.CrashFile.In(r.db1.StateDir())))
 			}
 
 			r.startStoppedPrograms()

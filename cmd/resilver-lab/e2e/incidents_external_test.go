@@ -7,12 +7,11 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"path/filepath"
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/healing/topology/external"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // externalSourceIncidents have a primary that replicates from a server outside the cluster. That server is a second
@@ -130,7 +129,7 @@ func failOverWithFeed(r *incidentRun) {
 	r.awaitCondition(r.db1, state.ErrantTransactions)
 	r.t.Log(r.command(r.db1, "rejoin", "--follow"))
 	r.awaitCondition(r.db1, state.ExternalSourceRemoved)
-	saved, err := os.ReadFile(filepath.Join(r.db1.StateDir(), external.FileName))
+	saved, err := os.ReadFile(statedir.ExternalSourceFile.In(r.db1.StateDir()))
 	must(r.t, err)
 	r.t.Logf("db1 has saved %s", saved)
 

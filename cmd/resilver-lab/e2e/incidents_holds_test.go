@@ -12,6 +12,7 @@ import (
 	"resilver/cmd/resilver-lab/lab"
 	"resilver/healing/node/threads"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // holdIncidents test the owners of the read-only start and of the replication threads.
@@ -165,7 +166,7 @@ func (r *incidentRun) awaitReplicationBetweenSurvivors() {
 func (r *incidentRun) awaitNoHolds(n *lab.Node) {
 	r.t.Helper()
 	must(r.t, lab.WaitFor(r.ctx, 30*time.Second, "the holds of "+n.Name+" to end", func(ctx context.Context) (bool, string) {
-		records, _ := os.ReadFile(filepath.Join(n.StateDir(), threads.StateFile))
+		records, _ := os.ReadFile(statedir.ThreadsFile.In(n.StateDir()))
 		self, err := n.OwnStatus(ctx)
 		ended := err == nil && self.ThreadHolders == state.ThreadHolders{} && len(records) == 0
 		return ended, fmt.Sprintf("%s %+v, %v", records, self, err)

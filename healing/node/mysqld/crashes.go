@@ -3,7 +3,6 @@ package mysqld
 import (
 	"context"
 	"log/slog"
-	"path/filepath"
 	"sync"
 	"time"
 
@@ -12,9 +11,6 @@ import (
 	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/statedir"
 )
-
-// CrashFile is the file in state_dir in which a CrashDetector stores its findings.
-const CrashFile = "crash.json"
 
 // Crash is a crash in which the server may have lost committed rows, because of its durability settings. Its GTIDs do
 // not reveal such a loss: the binary log can contain transactions that the tables lack, and vice versa.
@@ -43,7 +39,7 @@ type checkedRun struct {
 	Durability Durability  `json:"flushes"`
 }
 
-// crashRecord is the content of CrashFile.
+// crashRecord is the content of crash.json.
 type crashRecord struct {
 	Run   checkedRun `json:"run"` // the run that was checked last
 	Crash Crash      `json:"crash,omitzero"`
@@ -55,26 +51,17 @@ type crashRecord struct {
 
 // CrashDetector checks after each start of the server whether a crash preceded it that may have lost rows.
 type CrashDetector struct {
-	path     string
 	server   Server
 	lastSeen LastSeenReader
 	log      *slog.Logger
-	writes   statedir.Queue
-
-	checking sync.Mutex // serialises Check; unlike mu, it is held during queries to the server
-	mu       sync.Mutex
-	record   crashRecord
+	record   *statedir.File[crashRecord]
+	checking sync.Mutex // serialises Check, and is held during queries to the server
 }
 
-// NewCrashDetector returns a CrashDetector. It loads the record of mysqld's earlier crashes from stateDir, and ignores
-// that record if it is unreadable.
-func NewCrashDetector(stateDir string, server Server, lastSeen LastSeenReader, log *slog.Logger) *CrashDetector {
-	d := &CrashDetector{path: filepath.Join(stateDir, CrashFile), server: server, lastSeen: lastSeen, log: log}
-	if _, err := statedir.Load(d.path, &d.record); err != nil {
-		log.Warn("cannot read the record of earlier mysqld crashes; ignoring it", "error", err)
-		d.record = crashRecord{}
-	}
-	return d
+// NewCrashDetector returns a CrashDetector. It loads the record of mysqld's earlier crashes, and ignores that record if
+// it is unreadable.
+func NewCrashDetector(files *statedir.Dir, server Server, lastSeen LastSeenReader, log *slog.Logger) *CrashDetector {
+	return &CrashDetector{server: server, lastSeen: lastSeen, log: log, record: statedir.Open[crashRecord](files, statedir.CrashFile)}
 }
 
 // Check determines, once after each start of mysqld, whether mysqld had crashed before that start and may have lost
@@ -88,13 +75,11 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 	d.checking.Lock()
 	defer d.checking.Unlock()
 
-	d.mu.Lock()
-	previous := d.record.Run
-	d.mu.Unlock()
+	previous := d.record.Get().Run
 	if state.SameStart(previous.Started.Time, obs.StartedAt) && previous.BootID == proc.BootID() {
 		d.refreshDurability(obs)
 		if obs.Writable() {
-			d.update(func(r *crashRecord) { r.Intact = true })
+			d.record.Update(func(r *crashRecord) { r.Intact = true })
 		}
 		return nil
 	}
@@ -117,7 +102,7 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 	crashed := sameData && d.crashedSince(ctx, logs, previous, obs)
 	mayHaveLostRows := setting != "" && crashed
 
-	d.update(func(r *crashRecord) {
+	d.record.Update(func(r *crashRecord) {
 		r.Run = run
 		if crashed && obs.LogBin { // without binary logs every restart looks like a crash
 			copy(r.Recent[1:], r.Recent[:])
@@ -182,17 +167,15 @@ func (d *CrashDetector) crashedSince(ctx context.Context, logs binlog.Logs, prev
 func (d *CrashDetector) refreshDurability(obs state.Observation) {
 	last, err := d.lastSeen.LastSeen()
 	if err == nil && last.Durability != nil && state.SameStart(last.Observation.StartedAt, obs.StartedAt) {
-		d.update(func(r *crashRecord) { r.Run.Durability = *last.Durability })
+		d.record.Update(func(r *crashRecord) { r.Run.Durability = *last.Durability })
 	}
 }
 
 // Crash returns the last crash of mysqld that may have lost rows, and whether there was one. A crash does not count if
 // the datadir's contents have been replaced since.
 func (d *CrashDetector) Crash() (Crash, bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if crash := d.record.Crash; crash.DataID != "" && crash.DataID == d.record.Run.DataID {
-		return crash, true
+	if r := d.record.Get(); r.Crash.DataID != "" && r.Crash.DataID == r.Run.DataID {
+		return r.Crash, true
 	}
 	return Crash{}, false
 }
@@ -200,9 +183,7 @@ func (d *CrashDetector) Crash() (Crash, bool) {
 // CrashesSince returns how many crashes of mysqld were detected after t, up to three. It includes the crashes that
 // cannot have lost rows.
 func (d *CrashDetector) CrashesSince(t time.Time) (n int) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for _, at := range d.record.Recent {
+	for _, at := range d.record.Get().Recent {
 		if at.After(t) {
 			n++
 		}
@@ -213,53 +194,20 @@ func (d *CrashDetector) CrashesSince(t time.Time) (n int) {
 // LastCrash returns when the last crash of mysqld was detected, or zero if none was. It includes the crashes that cannot
 // have lost rows.
 func (d *CrashDetector) LastCrash() time.Time {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.record.Recent[0].Time
+	return d.record.Get().Recent[0].Time
 }
 
 // Intact reports whether the server is known to have all the data that it had when it was last writable.
 func (d *CrashDetector) Intact() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.record.Intact
+	return d.record.Get().Intact
 }
 
 // UpdateCrash stores changes to the recorded crash, for example that the data has been verified since. It does nothing
 // if a later crash has been recorded in the meantime.
 func (d *CrashDetector) UpdateCrash(crash Crash) {
-	d.update(func(r *crashRecord) {
+	d.record.Update(func(r *crashRecord) {
 		if r.Crash.DetectedAt.Equal(crash.DetectedAt.Time) {
 			r.Crash = crash
 		}
 	})
 }
-
-// update calls change to modify d.record, which holds what is known about mysqld's crashes. If that alters d.record,
-// update saves it to disk. The change takes effect in memory even if the disk is full or hangs.
-func (d *CrashDetector) update(change func(*crashRecord)) {
-	d.mu.Lock()
-	before := d.record
-	change(&d.record)
-	changed := d.record != before
-	d.mu.Unlock()
-	if !changed {
-		return
-	}
-
-	if err := d.writes.Write(statedir.SyncTimeout, d.save); err != nil {
-		d.log.Warn("cannot save the result of the mysqld crash check", "error", err)
-	}
-}
-
-// save writes the findings about mysqld's crashes, d.record, to disk. It always writes the latest findings, so the
-// order in which queued saves run does not matter.
-func (d *CrashDetector) save() error {
-	d.mu.Lock()
-	record := d.record
-	d.mu.Unlock()
-	return statedir.Store(d.path, record)
-}
-
-// Wait returns once all queued writes of the crash record have completed, however long the disk takes.
-func (d *CrashDetector) Wait() { d.writes.Wait() }

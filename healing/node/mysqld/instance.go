@@ -1,6 +1,7 @@
 package mysqld
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"os"
@@ -8,6 +9,7 @@ import (
 	"resilver/healing/node/service"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/proc"
+	"resilver/watchdog/sys/statedir"
 )
 
 // Instance is this node's mysqld, whether it is running or down.
@@ -19,8 +21,14 @@ type Instance struct {
 	Service        service.Service // the service manager
 	LastSeenReader LastSeenReader  // supplies the last known state, for when mysqld is down
 	Logger         *slog.Logger
-	// ReadOnlyStart is shared by all copies of this Instance. It may be nil if there is only one caller.
+	// Files and ReadOnlyStart are shared by all copies of this Instance. They may be nil if there is only one caller.
+	Files         *statedir.Dir
 	ReadOnlyStart *ReadOnlyStart
+}
+
+// StateFiles returns the state files in m.StateDir.
+func (m *Instance) StateFiles() *statedir.Dir {
+	return cmp.Or(m.Files, &statedir.Dir{Path: m.StateDir, Logger: m.Logger})
 }
 
 // Identify finds the live server's process from its datadir, socket and pid file, and fails if there is any doubt.

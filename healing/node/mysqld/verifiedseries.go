@@ -1,23 +1,15 @@
 package mysqld
 
 import (
-	"path/filepath"
-
 	"resilver/watchdog/model"
 	"resilver/watchdog/series"
 	"resilver/watchdog/sys/statedir"
 )
 
-func verifiedSeriesPath(stateDir string) string { return filepath.Join(stateDir, "proven.json") }
-
 // VerifiedSeries returns all release series of mysqld, such as 8.4, for which cloning is known to work on this node. A
 // series is listed once this node has validated a clone by starting a temporary mysqld of that series on it.
 func (m *Instance) VerifiedSeries() model.VerifiedSeries {
-	var verified model.VerifiedSeries
-	if _, err := statedir.Load(verifiedSeriesPath(m.StateDir), &verified); err != nil {
-		m.Logger.Warn("cannot read earlier drill results; the next drill will replace them", "error", err)
-	}
-	return verified
+	return statedir.Open[model.VerifiedSeries](m.StateFiles(), statedir.VerifiedSeriesFile).Get()
 }
 
 // MarkSeriesVerified records that cloning works with the running server's release series, such as 8.4. Call it once a
@@ -42,7 +34,5 @@ func (m *Instance) MarkSeriesVerified(rebuildID string) {
 		verified = model.VerifiedSeries{}
 	}
 	verified[name] = rebuildID
-	if err := statedir.Store(verifiedSeriesPath(m.StateDir), verified); err != nil {
-		m.Logger.Warn("cannot save the drill result; the drill must be repeated", "error", err)
-	}
+	statedir.Open[model.VerifiedSeries](m.StateFiles(), statedir.VerifiedSeriesFile).Set(verified)
 }

@@ -8,6 +8,7 @@ import (
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // fixedLastSeen is a LastSeenReader that always returns this observation.
@@ -30,7 +31,7 @@ func TestFirstVerificationOfSeriesIsKept(t *testing.T) {
 	if got := m.VerifiedSeries(); !maps.Equal(got, model.VerifiedSeries{"MySQL 8.0": "a", "MySQL 8.4": "c"}) {
 		t.Errorf("kept %v", got)
 	}
-	if err := os.WriteFile(verifiedSeriesPath(m.StateDir), []byte("{"), 0o600); err != nil {
+	if err := os.WriteFile(statedir.VerifiedSeriesFile.In(m.StateDir), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if got := m.VerifiedSeries(); len(got) > 0 {

@@ -44,7 +44,7 @@ type Server interface {
 // Options configures an [Owner]. All fields are required.
 type Options struct {
 	Server Server
-	Store  Store
+	Files  *statedir.Dir
 	// Primary returns this node's copy of the cluster's record of which node is the primary, or nil.
 	Primary func() *state.PrimaryRecord
 	// CheckRefetch returns nil if the source can send every unapplied transaction of the relay log again.
@@ -58,30 +58,31 @@ type Options struct {
 type Owner struct {
 	opts       Options
 	statements chan struct{} // a semaphore, held from observing the threads until they have been changed
-	writes     statedir.Queue
+
+	records        *statedir.File[Records]
+	legacyRepoint  *statedir.File[SourceChange]
+	legacyPassword *statedir.File[bool] // whether the applier was stopped too
 
 	mu           sync.Mutex
 	active       *Hold
 	interrupt    context.CancelCauseFunc // cancels the last call of Hold.Do that must give way to a failover
 	reconnecting bool                    // RestartReceiver is running
-	records      Records
-	unsaved      bool
 }
 
 // New returns an Owner that has loaded the records of which replication threads an earlier sidecar process left
 // stopped. [Owner.Run] starts those threads.
 func New(opts Options) *Owner {
-	return &Owner{
-		opts:       opts,
-		statements: make(chan struct{}, 1),
-		interrupt:  func(error) {},
-		records:    loadRecords(opts.Store, opts.Logger),
+	o := &Owner{
+		opts:           opts,
+		statements:     make(chan struct{}, 1),
+		interrupt:      func(error) {},
+		records:        statedir.Open[Records](opts.Files, statedir.ThreadsFile),
+		legacyRepoint:  statedir.Open[SourceChange](opts.Files, statedir.LegacyRepointFile),
+		legacyPassword: statedir.Open[bool](opts.Files, statedir.LegacyPasswordFile),
 	}
+	o.importLegacyRecords()
+	return o
 }
-
-// Wait blocks until the Owner has finished writing to disk which replication threads are stopped. It also waits for
-// writes whose callers have timed out.
-func (o *Owner) Wait() { o.writes.Wait() }
 
 // Take gives an operation (holder) a revocable lock on the replication threads, so that only that operation stops and
 // starts them. It fails with [ErrHeld] if another operation has the lock, or if a switchover or failover must keep the
@@ -229,10 +230,7 @@ func (o *Owner) observe(ctx context.Context) (*state.Observation, error) {
 // Record returns what an operation (holder) has recorded about its changes to replication, such as the threads that it
 // has stopped.
 func (o *Owner) Record(holder Holder) (record Record, exists bool) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-
-	record, exists = o.records[holder]
+	record, exists = o.records.Get()[holder]
 	return record, exists
 }
 
@@ -278,7 +276,7 @@ func (o *Owner) forgetAllButRoleChange() {
 
 // Stopped returns the threads that resilver may have stopped, and will start again.
 func (o *Owner) Stopped() (stopped Set) {
-	for _, record := range o.copyRecords() {
+	for _, record := range o.records.Get() {
 		stopped = stopped.union(record.Stopped)
 	}
 	return stopped
@@ -303,7 +301,7 @@ func (o *Owner) IsBrieflyStoppingThreads() bool {
 // operation controls the threads that it has recorded as stopped. If its record names no thread, it counts as
 // controlling both. If several operations qualify, the one that now has exclusive control wins.
 func (o *Owner) Holders() (holders state.ThreadHolders) {
-	records := o.copyRecords()
+	records := o.records.Get()
 	maps.DeleteFunc(records, func(_ Holder, r Record) bool { return r.SourceChange.Abandoned })
 	order := slices.Sorted(maps.Keys(records))
 	if h := o.activeHold(); h != nil {

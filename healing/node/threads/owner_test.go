@@ -16,6 +16,7 @@ import (
 	"resilver/healing/node/threads"
 	"resilver/healing/node/threads/threadstest"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 var (
@@ -29,6 +30,7 @@ type replica struct {
 
 	t     *testing.T
 	dir   string
+	files *statedir.Dir
 	owner *threads.Owner
 	kill  func()
 
@@ -53,7 +55,7 @@ func withReplica(t *testing.T, test func(*replica)) {
 		r.restartSidecar()
 		test(r)
 		r.kill()
-		r.owner.Wait()
+		r.files.Wait()
 	})
 }
 
@@ -61,9 +63,10 @@ func (r *replica) restartSidecar() {
 	r.kill()
 	synctest.Wait()
 
+	r.files = &statedir.Dir{Path: r.dir, Logger: slog.New(slog.DiscardHandler), Disk: r}
 	owner := threads.New(threads.Options{
 		Server: r,
-		Store:  r,
+		Files:  r.files,
 		Primary: func() (record *state.PrimaryRecord) {
 			r.set(func() { record = new(r.record) })
 			return record
@@ -86,16 +89,19 @@ func (r *replica) set(change func()) {
 	change()
 }
 
-func (r *replica) Load() (threads.Records, error) { return threads.StateDir(r.dir).Load() }
+func (r *replica) Read(path string) ([]byte, error) { return os.ReadFile(path) }
 
-func (r *replica) Save(records threads.Records) (err error) {
+func (r *replica) Write(path string, data []byte) (err error) {
 	var delay time.Duration
 	r.set(func() { delay, err = r.diskDelay, r.diskErr })
 	time.Sleep(delay)
 	if err != nil {
 		return err
 	}
-	return threads.StateDir(r.dir).Save(records)
+	if data == nil {
+		return statedir.Remove(path)
+	}
+	return statedir.Save(path, data)
 }
 
 // Observe also lets a running applier apply one transaction.
@@ -370,7 +376,7 @@ func TestFilesOfEarlierReleasesAreImported(t *testing.T) {
 		for name, text := range map[string]string{
 			"threads-stopped.json": "false\n",
 			"follow.json":          `{"primary": "db3", "repoint": {"leave_applier_stopped": true}}`,
-			threads.StateFile:      `{"scan": {"stop`, // damaged
+			"threads.json":         `{"scan": {"stop`, // damaged
 		} {
 			r.wantError(os.WriteFile(filepath.Join(r.dir, name), []byte(text), 0o600), nil)
 		}

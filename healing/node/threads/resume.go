@@ -33,7 +33,6 @@ var errRelayLogStillNeeded = fmt.Errorf("%w, and other replicas may still lack t
 // has failed.
 func (o *Owner) Run(ctx context.Context) error {
 	lastLogged := ""
-	saved := true
 	for retry.Wait(ctx, retry.UntilNextTick(resumeInterval)) == nil {
 		err := errors.Join(o.resumeAfterFinishedOperations(ctx), o.resumeAfterAbort(ctx))
 		if err == nil || errors.Is(err, errRelayLogStillNeeded) {
@@ -42,11 +41,9 @@ func (o *Owner) Run(ctx context.Context) error {
 			o.opts.Logger.Warn("cannot start the replication threads that resilver has stopped; will retry", "error", err)
 		}
 
-		err = o.updateWithin(saveTimeout, func(Records) {})
-		if err != nil && saved {
-			o.opts.Logger.Warn("cannot save the holds on the replication threads; a restart of the sidecar may leave them stopped", "error", err)
+		if o.records.Err() == nil { // an unreadable file stays until a record replaces it
+			o.update(func(Records) {})
 		}
-		saved = err == nil
 	}
 	return nil
 }
@@ -54,7 +51,7 @@ func (o *Owner) Run(ctx context.Context) error {
 // resumeAfterFinishedOperations starts the replication threads that finished operations have left stopped. It skips
 // switchovers, failovers and changes of the replication source, which start the threads themselves (finishesItself).
 func (o *Owner) resumeAfterFinishedOperations(ctx context.Context) (err error) {
-	for _, holder := range slices.Sorted(maps.Keys(o.copyRecords())) {
+	for _, holder := range slices.Sorted(maps.Keys(o.records.Get())) {
 		if !holderRules[holder].finishesItself {
 			err = errors.Join(err, o.resume(ctx, holder, nil))
 		}
@@ -89,11 +86,12 @@ func (o *Owner) canResume(holder Holder, callerHold *Hold) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 
-	record, exists := o.records[holder]
+	records := o.records.Get()
+	record, exists := records[holder]
 	if o.active == nil || o.active == callerHold {
 		return exists
 	}
-	overlaps := record.Stopped.without(o.records[o.active.holder].Stopped) != record.Stopped
+	overlaps := record.Stopped.without(records[o.active.holder].Stopped) != record.Stopped
 	return exists && !overlaps && o.active.isPreemptible() && o.active.holder != holder
 }
 

@@ -157,7 +157,7 @@ func (o *Owner) resumeAfterAbort(ctx context.Context) error {
 // threads are still recorded as stopped for that failover. It returns "" otherwise. It also returns "" if another
 // operation has stopped a thread, or has taken control of the threads with [Owner.Seize].
 func (o *Owner) survivingPrimaryUUID() string {
-	records := o.copyRecords()
+	records := o.records.Get()
 	if _, held := records[RoleChange]; !held || len(records) > 1 {
 		return ""
 	}

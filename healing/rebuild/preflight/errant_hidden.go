@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"path/filepath"
+	"maps"
 	"regexp"
 	"strings"
 
@@ -36,7 +36,12 @@ type ErrantRecord struct {
 // may restore one.
 const maxErrantRecords = 16
 
-func (o *Options) errantRecordPath() string { return filepath.Join(o.StateDir, "own.json") }
+// errantRecords is the content of own.json. It is keyed by the id of the datadir.
+type errantRecords map[string]ErrantRecord
+
+func (o *Options) errantFile() *statedir.File[errantRecords] {
+	return statedir.Open[errantRecords](o.StateFiles(), statedir.ErrantFile)
+}
 
 // dataMark identifies the local server's data at one moment. A comparison with the primary takes seconds, in which a
 // rebuild can replace the datadir, or a rollback can reset the binary logs. Its result must not be recorded then.
@@ -67,25 +72,25 @@ func (m dataMark) replacedBy(later dataMark) bool {
 }
 
 // loadErrantRecord returns the stored record of the current datadir's errant GTIDs, which is zero if there is none. It
-// also returns that datadir's id, and the records of all datadirs by id. It deletes the record if an operator has reset
-// the binary logs since it was written.
-func (o *Options) loadErrantRecord() (record ErrantRecord, dataID string, records map[string]ErrantRecord, err error) {
+// also returns that datadir's id. It deletes the record if an operator has reset the binary logs since it was written.
+func (o *Options) loadErrantRecord() (record ErrantRecord, dataID string, err error) {
+	file := o.errantFile()
 	lastSeen, err := o.LastSeenReader.LastSeen()
-	if err == nil {
-		_, err = statedir.Load(o.errantRecordPath(), &records)
-	}
-	if err != nil {
-		return ErrantRecord{}, "", nil, fmt.Errorf("read the record of errant transactions: %w", err)
+	if err := cmp.Or(err, file.Err()); err != nil {
+		return ErrantRecord{}, "", fmt.Errorf("read the record of errant transactions: %w", err)
 	}
 
 	dataID = lastSeen.DataID()
-	record, found := records[dataID]
+	record, found := file.Get()[dataID]
 	newestLog, err := binlog.LogsOf(lastSeen.Datadir, lastSeen.Paths, "log_bin", false).Newest()
 	if found && err == nil && binlog.WasReset(record.Log, newestLog) {
-		delete(records, dataID)
-		return ErrantRecord{}, dataID, records, statedir.Store(o.errantRecordPath(), records)
+		return ErrantRecord{}, dataID, o.deleteErrantRecord(dataID)
 	}
-	return record, dataID, records, nil
+	return record, dataID, nil
+}
+
+func (o *Options) deleteErrantRecord(dataID string) error {
+	return o.errantFile().Commit(statedir.NoTimeout, func(records *errantRecords) { delete(*records, dataID) })
 }
 
 // AddHiddenErrant returns the errant GTIDs that a comparison has just found (visible), together with earlier ones that
@@ -95,7 +100,7 @@ func (o *Options) AddHiddenErrant(visible string, primary state.Observation) (st
 	if primary.Flavor != "mariadb" {
 		return visible, nil
 	}
-	record, _, _, err := o.loadErrantRecord()
+	record, _, err := o.loadErrantRecord()
 	if err != nil || record.GTIDs == "" {
 		return visible, err
 	}
@@ -124,7 +129,7 @@ func (o *Options) recordErrant(errantGTIDs string, observed dataMark, primary st
 	if primary.Flavor != "mariadb" || errantGTIDs == "" {
 		return nil
 	}
-	record, dataID, records, err := o.loadErrantRecord()
+	record, dataID, err := o.loadErrantRecord()
 	if err != nil || dataID == "" {
 		return err
 	}
@@ -140,37 +145,35 @@ func (o *Options) recordErrant(errantGTIDs string, observed dataMark, primary st
 		record.ServerID = primary.ServerID
 	}
 	merged, err := gtidset.Union(record.GTIDs, errantGTIDs)
-	if err != nil || merged == record.GTIDs {
+	if err != nil {
 		return err
+	}
+	if merged == record.GTIDs {
+		return o.errantFile().Flush(statedir.NoTimeout) // an earlier write may have failed
 	}
 	record.GTIDs = merged
 	record.Log = cmp.Or(current.newestLog, record.Log)
 
-	if records == nil {
-		records = map[string]ErrantRecord{}
-	}
-	for id := range records {
-		if len(records) >= maxErrantRecords && id != dataID {
-			delete(records, id)
+	return o.errantFile().Commit(statedir.NoTimeout, func(records *errantRecords) {
+		if *records == nil {
+			*records = errantRecords{}
 		}
-	}
-	records[dataID] = record
-	return statedir.Store(o.errantRecordPath(), records)
+		maps.DeleteFunc(*records, func(id string, _ ErrantRecord) bool { return len(*records) >= maxErrantRecords && id != dataID })
+		(*records)[dataID] = record
+	})
 }
 
 // ClearErrant deletes the stored record of the current datadir's errant GTIDs, for example after the transactions have
 // been archived and rolled back.
 func (o *Options) ClearErrant() error {
-	_, dataID, records, err := o.loadErrantRecord()
+	record, dataID, err := o.loadErrantRecord()
 	if err != nil {
 		return err
 	}
-	if _, found := records[dataID]; !found {
-		return nil
+	if record == (ErrantRecord{}) {
+		return o.errantFile().Flush(statedir.NoTimeout) // an earlier write may have failed
 	}
-
-	delete(records, dataID)
-	return statedir.Store(o.errantRecordPath(), records)
+	return o.deleteErrantRecord(dataID)
 }
 
 // PrimaryAtDetection returns primary with the GTID position that it had when this node's errant GTIDs were first
@@ -182,7 +185,7 @@ func (o *Options) PrimaryAtDetection(primary state.Observation) state.Observatio
 	}
 
 	// An unreadable record loses no data: the search of the logs then fails to find the transactions.
-	record, _, _, err := o.loadErrantRecord()
+	record, _, err := o.loadErrantRecord()
 	if err == nil && record.GTIDs != "" {
 		primary.Executed = record.Executed
 		primary.Replicated = record.Replicated
@@ -198,7 +201,7 @@ func (o *Options) clearErrantIfOnPrimary(ctx context.Context, primary model.Peer
 	if primary.Observation.Flavor != "mariadb" {
 		return nil
 	}
-	record, _, _, err := o.loadErrantRecord()
+	record, _, err := o.loadErrantRecord()
 	if err != nil || record.GTIDs == "" {
 		return err
 	}

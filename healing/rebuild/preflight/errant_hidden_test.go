@@ -14,6 +14,7 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // lastSeenInDir describes a server whose data and binary logs are in dir.
@@ -40,6 +41,7 @@ func replicaWithErrantRows(t *testing.T) (*Checker, state.Observation, *statePee
 	db2 := &statePeers{state: model.PeerState{Observation: state.Observation{Reachable: true, Flavor: "mariadb", ServerID: 2, ServerUUID: "server-id:2", Executed: "0-1-50,0-2-60", Replicated: "0-1-50"}}}
 	s := &Checker{Options: Options{Instance: mysqld.Instance{StateDir: t.TempDir(), LastSeenReader: lastSeenInDir{dir}, Logger: slog.New(slog.DiscardHandler)},
 		Node: "db3", Policy: func() policy.Policy { return policy.Policy{} }, Peers: db2}}
+	s.Files = s.StateFiles()
 	return s, state.Observation{Reachable: true, Flavor: "mariadb", ServerID: 3, ServerUUID: "server-id:3", Datadir: dir, Executed: "0-1-70", Replicated: "0-1-70"}, db2
 }
 
@@ -61,10 +63,52 @@ func TestInvariant9HiddenErrantGTIDsAreRemembered(t *testing.T) {
 	if own := findErrantSet(t, s, db3, db2.state); own != "0-1-70" {
 		t.Fatalf("beside db2 it has %q of its own", own)
 	}
+	s.Files = nil // only what is on disk counts
 	db1 := db2.state
 	db1.Observation.ServerID, db1.Observation.Executed, db1.Observation.Replicated = 1, "0-1-200,0-2-90", "0-2-90"
 	if own := findErrantSet(t, s, db3, db1); own != "0-1-70" {
 		t.Errorf("beside db1 it has %q of its own: a rebuild would lose 20 transactions", own)
+	}
+}
+
+func TestUnsavedErrantRecordIsAnErrorUntilItIsOnDisk(t *testing.T) {
+	s, _, db2 := replicaWithErrantRows(t)
+	record := func() error { return s.recordErrant("0-1-70", s.markData(), db2.state.Observation) }
+
+	s.Files.Path = filepath.Join(s.StateDir, "missing")
+	for attempt := range 2 {
+		if record() == nil {
+			t.Errorf("attempt %d succeeded without a write", attempt)
+		}
+	}
+
+	s.Files.Path = s.StateDir
+	err := record()
+	if _, statErr := os.Stat(statedir.ErrantFile.In(s.StateDir)); err != nil || statErr != nil {
+		t.Errorf("after the disk returned: %v, %v", err, statErr)
+	}
+}
+
+func TestDamagedErrantRecordIsAnErrorUntilItIsDeleted(t *testing.T) {
+	s, _, db2 := replicaWithErrantRows(t)
+	primary := db2.state.Observation
+	path := statedir.ErrantFile.In(s.StateDir)
+	if err := os.WriteFile(path, []byte("{"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	if s.recordErrant("0-1-70", s.markData(), primary) == nil || s.ClearErrant() == nil {
+		t.Error("the damaged file was replaced")
+	}
+	if _, err := s.AddHiddenErrant("", primary); err == nil {
+		t.Error("the damaged file counts as no errant transactions")
+	}
+
+	if err := os.Remove(path); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.AddHiddenErrant("", primary); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // cluster is db1, which runs the tracker, and db2, which has a GTID without data.
@@ -86,7 +87,7 @@ func TestWhenGTIDsAreCovered(t *testing.T) {
 			c := newCluster()
 			test.change(c)
 			tracker := New(Options{
-				Node: "db1", StateDir: t.TempDir(), Server: fakeServer{c: c}, Peers: fakePeers{c: c}, View: c.view,
+				Node: "db1", Files: &statedir.Dir{Path: t.TempDir()}, Server: fakeServer{c: c}, Peers: fakePeers{c: c}, View: c.view,
 				MayChange: func(node string) bool { return node != c.paused },
 				Busy:      func() bool { return false },
 				Exclusively: func(ctx context.Context, do func(context.Context) error) error {

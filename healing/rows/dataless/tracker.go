@@ -20,6 +20,7 @@ import (
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/rowlog"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // Server is this node's mysqld.
@@ -39,7 +40,7 @@ type Peers interface {
 // Options are a Tracker's collaborators. All are required.
 type Options struct {
 	Node         string
-	StateDir     string
+	Files        *statedir.Dir
 	MaxReportAge time.Duration // a few probe intervals
 	Server       Server
 	Peers        Peers
@@ -62,9 +63,9 @@ type Options struct {
 type Tracker struct {
 	opts     Options
 	observed chan state.Observation
+	verdict  *statedir.File[verdict] // not checked for validity; see Current
 
 	mu        sync.Mutex
-	verdict   verdict
 	checkedAt time.Time // when the verdict was last found to apply
 	purged    purgedGTIDs
 
@@ -82,9 +83,8 @@ const peerTimeout = time.Second
 // New returns a Tracker. It loads the list of errant GTIDs that change no data, if an earlier sidecar process has
 // stored one.
 func New(opts Options) *Tracker {
-	t := &Tracker{opts: opts, observed: make(chan state.Observation, 1)}
-	t.load()
-	return t
+	file := statedir.Open[verdict](opts.Files, statedir.DatalessFile)
+	return &Tracker{opts: opts, observed: make(chan state.Observation, 1), verdict: file}
 }
 
 // Notify hands the latest observation of the local mysqld to [Tracker.Run], and never blocks. Only one goroutine may

@@ -3,7 +3,6 @@ package dataless
 import (
 	"context"
 	"errors"
-	"path/filepath"
 	"time"
 
 	"resilver/healing/node/mysqld"
@@ -26,43 +25,23 @@ type verdict struct {
 	Log        string             `json:"log"`    // the newest binary log at the last check
 }
 
-func (t *Tracker) path() string { return filepath.Join(t.opts.StateDir, "dataless.json") }
-
-// load reads the stored list of errant GTIDs that change no data from disk. If the file is unreadable, the list starts
-// empty.
-func (t *Tracker) load() {
-	if _, err := statedir.Load(t.path(), &t.verdict); err != nil {
-		t.opts.Logger.Warn("could not read which errant GTIDs have no data; they will be checked again", "error", err)
-		t.verdict = verdict{}
-	}
-}
-
-// stored returns the stored list of errant GTIDs that change no data, without checking that it is still valid.
-func (t *Tracker) stored() verdict {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.verdict
-}
-
 // store replaces the list of errant GTIDs that change no data, in memory and on disk. The list in memory is replaced
 // even if the disk is full.
 func (t *Tracker) store(v verdict) error {
-	t.mu.Lock()
-	t.verdict = v
-	t.checkedAt = time.Now()
-	t.mu.Unlock()
+	return t.verdict.Commit(statedir.NoTimeout, func(stored *verdict) {
+		*stored = v
 
-	if v.GTIDs == "" {
-		return statedir.Remove(t.path())
-	}
-	return statedir.Store(t.path(), v)
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		t.checkedAt = time.Now()
+	})
 }
 
 // Current returns this server's errant GTIDs that are known to change no data. It does not query the server, but reads
 // a few bytes of the binary logs to check that the GTIDs still name the same transactions. If they do not, or that
 // check fails, the result is empty.
 func (t *Tracker) Current() model.DatalessGTIDs {
-	v := t.stored()
+	v := t.verdict.Get()
 	if v.GTIDs == "" {
 		return model.DatalessGTIDs{}
 	}
@@ -153,7 +132,7 @@ func (t *Tracker) purgedFromEncrypted(ctx context.Context, logs binlog.Logs) (st
 // the datadir or the binary logs were replaced, or every cluster member has those GTIDs. Otherwise revalidate records
 // the newest binary log, by which a later check detects a reset of the logs.
 func (t *Tracker) revalidate(ctx context.Context, obs state.Observation, view state.View) error {
-	v := t.stored()
+	v := t.verdict.Get()
 	if v.GTIDs == "" {
 		return nil
 	}

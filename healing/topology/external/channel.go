@@ -14,9 +14,6 @@ import (
 	"resilver/watchdog/state"
 )
 
-// FileName is the file in state_dir that holds the [Channel].
-const FileName = "external-source.json"
-
 // Channel is what is saved about the external source. It holds no password, and is zero if there is no such source.
 type Channel struct {
 	Name string `json:"channel"`

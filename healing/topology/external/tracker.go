@@ -8,7 +8,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -40,7 +39,7 @@ type Consensus interface {
 // Options configures a [Tracker]. All fields are required.
 type Options struct {
 	Node      string
-	StateDir  string
+	Files     *statedir.Dir
 	Server    Server
 	Consensus Consensus
 	View      func() state.View
@@ -57,10 +56,9 @@ type Options struct {
 type Tracker struct {
 	opts         Options
 	observations chan state.Observation // capacity 1
-	unsaved      bool                   // the file is out of date; belongs to Run
 
 	mu        sync.Mutex
-	channel   Channel
+	file      *statedir.File[Channel] // nil before Init
 	condition state.Condition
 }
 
@@ -71,19 +69,17 @@ func (t *Tracker) Init(opts Options) {
 
 	t.opts = opts
 	t.observations = make(chan state.Observation, 1)
-	if _, err := statedir.Load(t.path(), &t.channel); err != nil {
-		opts.Logger.Warn("cannot read the saved external source; if mysqld has one, check that it runs only on the primary", "error", err)
-		t.channel = Channel{}
-	}
+	t.file = statedir.Open[Channel](opts.Files, statedir.ExternalSourceFile)
 }
-
-func (t *Tracker) path() string { return filepath.Join(t.opts.StateDir, FileName) }
 
 // current returns the tracked replication channel from outside the cluster, or the zero Channel if there is none.
 func (t *Tracker) current() Channel {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.channel
+	if t.file == nil {
+		return Channel{}
+	}
+	return t.file.Get()
 }
 
 // FeedsPrimary reports whether src is the tracked channel from outside the cluster, and no other node has replaced this
@@ -282,29 +278,14 @@ func (t *Tracker) removalHandled(record *state.PrimaryRecord) bool {
 	if t.otherNodeIsPrimary(record) && primary.ReportedState().Has(state.ExternalSource) {
 		return true
 	}
-	_, err := os.Stat(t.path())
-	return errors.Is(err, fs.ErrNotExist) && !t.unsaved
+	_, err := os.Stat(t.file.Path())
+	return errors.Is(err, fs.ErrNotExist) && t.file.Saved()
 }
 
 // save makes channel the tracked channel and writes it to the state file, or removes the file if channel is zero. The
 // change takes effect in memory even if the file cannot be written. The next call then tries again.
 func (t *Tracker) save(channel Channel) error {
-	if channel == t.current() && !t.unsaved {
-		return nil
-	}
-
-	t.mu.Lock()
-	t.channel = channel
-	t.mu.Unlock()
-
-	var err error
-	if channel.exists() {
-		err = statedir.Store(t.path(), channel)
-	} else {
-		err = statedir.Remove(t.path())
-	}
-	t.unsaved = err != nil
-	return err
+	return t.file.Commit(statedir.NoTimeout, func(c *Channel) { *c = channel })
 }
 
 // updateCondition stores the condition that [Tracker.Conditions] returns for the node's status. The condition describes
@@ -320,7 +301,7 @@ func (t *Tracker) updateCondition(record *state.PrimaryRecord, obs *state.Observ
 	case !channel.matches(src):
 		c.ID = state.ExternalSourceRemoved
 		c.Object = channel.Final.coordinates()
-		c.Path = t.path()
+		c.Path = t.file.Path()
 	case t.otherNodeIsPrimary(record):
 		c.ID = state.ExternalSourceLeft
 		c.Node = record.Node

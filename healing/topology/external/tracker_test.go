@@ -10,6 +10,7 @@ import (
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // fakeNode is db1, which starts as a primary with a running external source.
@@ -34,7 +35,7 @@ func newFakeNode(t *testing.T) *fakeNode {
 
 	n.Init(Options{
 		Node:         "db1",
-		StateDir:     t.TempDir(),
+		Files:        &statedir.Dir{Path: t.TempDir(), Logger: slog.New(slog.DiscardHandler)},
 		Server:       n,
 		Consensus:    n,
 		View:         func() state.View { return n.view },
@@ -70,6 +71,7 @@ func (n *fakeNode) setThreads(running state.Thread) {
 
 func (n *fakeNode) restartSidecar() {
 	opts := n.opts
+	opts.Files = &statedir.Dir{Path: opts.Files.Path, Logger: opts.Logger}
 	n.Tracker = &Tracker{}
 	n.Init(opts)
 }
@@ -185,7 +187,7 @@ func TestRestartKeepsTheChannelAsItWas(t *testing.T) {
 
 func TestChannelStaysUnlessItsRemovalIsSafe(t *testing.T) {
 	for name, change := range map[string]func(*fakeNode){
-		"the position cannot be saved": func(n *fakeNode) { n.opts.StateDir = n.path() },
+		"the position cannot be saved": func(n *fakeNode) { n.opts.Files.Path = n.file.Path() },
 		"the record may be outdated":   func(n *fakeNode) { n.quorumErr = model.ErrNoQuorum },
 		"observe mode":                 func(n *fakeNode) { n.observeOnly = true },
 		"a pause":                      func(n *fakeNode) { n.consensus.Pauses = []model.Pause{{}} },

@@ -20,6 +20,7 @@ import (
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
+	"resilver/watchdog/sys/statedir"
 )
 
 // unrecoverableAfter is how long all other nodes must report that they lack the primary's lost
@@ -28,7 +29,7 @@ const unrecoverableAfter = 2 * time.Minute
 
 // Options configures a Detector.
 type Options struct {
-	StateDir     string
+	Files        *statedir.Dir
 	Node         string
 	Interval     time.Duration // between checks
 	MaxReportAge time.Duration // older gossip reports are stale
@@ -60,6 +61,7 @@ type Server interface {
 // lost before the next check.
 type Detector struct {
 	opts      Options
+	file      *statedir.File[persistentState] // lags behind state; see update
 	startedAt time.Time
 	// committedAt is loggedCommitTime, except in tests.
 	committedAt func(ctx context.Context, local mysqld.LastSeen, gtid string) (int64, error)
@@ -87,20 +89,16 @@ type Detector struct {
 
 // New returns a Detector that continues from the saved state.
 func New(opts Options) (*Detector, error) {
-	missingSetting := opts.StateDir == "" || opts.Node == "" || opts.Interval <= 0
+	missingSetting := opts.Files == nil || opts.Node == "" || opts.Interval <= 0
 	missingDependency := opts.LastSeen == nil || opts.Server == nil || opts.Cluster == nil ||
 		opts.Leases == nil || opts.Peers == nil || opts.Origin == nil || opts.Logger == nil
 	if missingSetting || missingDependency {
 		return nil, errors.New("historyloss: a required dependency is missing")
 	}
 
-	saved, err := loadState(opts.StateDir)
-	if err != nil {
-		// Continue with an empty state, so that future losses are still detected.
-		opts.Logger.Warn("cannot read the primary's saved GTID history; starting a new one", "error", err)
-	}
-
-	d := &Detector{opts: opts, startedAt: time.Now(), state: saved, lastWritable: saved.LastWritable}
+	file := statedir.Open[persistentState](opts.Files, statedir.HistoryFile)
+	saved := loadState(file, opts.Logger)
+	d := &Detector{opts: opts, file: file, startedAt: time.Now(), state: saved, lastWritable: saved.LastWritable}
 	d.committedAt = d.loggedCommitTime
 	if last, err := opts.LastSeen.LastSeen(); err == nil && last.Observation.Writable() && last.Observation.At.After(saved.LastWritable.At.Time) {
 		d.lastWritable = lastWritableOf(last.Observation)

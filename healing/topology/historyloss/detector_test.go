@@ -16,6 +16,7 @@ import (
 	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // fakeServer is db2's mysqld.
@@ -90,7 +91,7 @@ func newFixture(t *testing.T) *fixture {
 	s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-3"), "", "binlog.000007@aa")
 
 	detector, err := New(Options{
-		StateDir:     t.TempDir(),
+		Files:        &statedir.Dir{Path: t.TempDir(), Logger: slog.New(slog.DiscardHandler)},
 		Node:         "db2",
 		Interval:     time.Second,
 		MaxReportAge: time.Minute,
@@ -223,7 +224,7 @@ func TestAcceptDecidesWhichHistoryIsDiscarded(t *testing.T) {
 	if condition := s.checkNow(t); condition == nil || condition.ID != state.DiscardedHistory || !strings.Contains(condition.Detail(), "ann declared db1 the source of truth") {
 		t.Fatalf("%+v", condition)
 	}
-	again, err := New(s.opts)
+	again, err := s.newProcess()
 	if err != nil || again.DataCondition() == nil {
 		t.Fatalf("after a restart: %v, %v", again, err)
 	}
@@ -351,4 +352,11 @@ func TestAcceptingThePrimaryClearsItsRepairMarker(t *testing.T) {
 			t.Errorf("the primary is %s, accepted is %s: left %q, %v", c.primary, c.accepted, marker, err)
 		}
 	}
+}
+
+// newProcess returns the Detector of a restarted sidecar, which knows only what is on disk.
+func (s *fixture) newProcess() (*Detector, error) {
+	opts := s.opts
+	opts.Files = &statedir.Dir{Path: opts.Files.Path, Logger: opts.Logger}
+	return New(opts)
 }

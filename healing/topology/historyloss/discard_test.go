@@ -259,7 +259,7 @@ func TestLastWritableSurvivesARestart(t *testing.T) {
 	s.view.Nodes["db1"] = state.NodeView{}
 	s.checkNow(t)
 
-	again, err := New(s.opts)
+	again, err := s.newProcess()
 	if err != nil || again.Status().LastWritable.Executed != modeltest.GTIDs("u1:1") {
 		t.Errorf("%+v, %v", again.Status(), err)
 	}

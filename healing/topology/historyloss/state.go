@@ -3,8 +3,8 @@ package historyloss
 import (
 	"encoding/json"
 	"fmt"
+	"log/slog"
 	"maps"
-	"path/filepath"
 	"time"
 
 	"resilver/watchdog/model"
@@ -61,25 +61,21 @@ func (s *persistentState) loss() *model.HistoryLoss {
 	return nil
 }
 
-func statePath(stateDir string) string { return filepath.Join(stateDir, "witness.json") }
-
-// loadState reads the Detector's saved state from stateDir. With an error it returns an empty state, which is usable.
-func loadState(stateDir string) (persistentState, error) {
-	path := statePath(stateDir)
-	initial := persistentState{Version: stateVersion, Losses: map[string]model.HistoryLoss{}}
-
-	saved := initial
-	if _, err := statedir.Load(path, &saved); err != nil {
-		return initial, err
-	}
+// loadState returns the Detector's saved state. If there is none that it can use, it returns an empty one, so that
+// future losses are still detected.
+func loadState(file *statedir.File[persistentState], log *slog.Logger) persistentState {
+	saved := file.Get()
 	if saved.Version != stateVersion {
-		return initial, fmt.Errorf("%s has version %d, but this release reads version %d", path, saved.Version, stateVersion)
+		if saved.Version != 0 {
+			log.Warn("the primary's saved GTID history has an unknown format; starting a new one", "version", saved.Version)
+		}
+		saved = persistentState{Version: stateVersion}
 	}
 
 	if saved.Losses == nil {
-		saved.Losses = initial.Losses
+		saved.Losses = map[string]model.HistoryLoss{}
 	}
-	return saved, nil
+	return saved
 }
 
 // update applies change to the Detector's persistent state, d.state. It writes the result to disk before the result
@@ -96,7 +92,7 @@ func (d *Detector) update(change func(*persistentState)) error {
 	}
 
 	if next.withoutGTIDSets() != d.state.withoutGTIDSets() || time.Since(d.savedAt) >= saveInterval {
-		if err := statedir.Store(statePath(d.opts.StateDir), next); err != nil {
+		if err := d.file.Commit(statedir.NoTimeout, func(s *persistentState) { *s = next }); err != nil {
 			return fmt.Errorf("save the primary's GTID history: %w", err)
 		}
 		d.savedAt = time.Now()

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -20,9 +19,6 @@ import (
 	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/statedir"
 )
-
-// StateFile is the file in state_dir that describes the running or last restart.
-const StateFile = "restart.json"
 
 const (
 	pollInterval = 200 * time.Millisecond
@@ -41,6 +37,7 @@ type Options struct {
 	Node         string
 	Server       *mysql.Server
 	Instance     *mysqld.Instance
+	Files        *statedir.Dir
 	Leases       model.Leases
 	Role         Role
 	Threads      *threads.Owner
@@ -56,7 +53,7 @@ type Options struct {
 	Logger       *slog.Logger
 }
 
-// job is a restart as it is saved in [StateFile].
+// job is a restart as it is saved in restart.json.
 type job struct {
 	model.RestartStatus
 	Token uint64 `json:"token"` // of the rebuild lease
@@ -85,9 +82,9 @@ type Manager struct {
 	accepted chan model.Lease // hands a restart that has begun to Run
 	checking chan struct{}    // held during the safety checks, which run the mysqld binary
 	hold     *threads.Hold    // of the running or last restart; only Run uses it
+	job      *statedir.File[job]
 
 	mu          sync.Mutex
-	job         job
 	cancelledBy string // who has cancelled the current job
 }
 
@@ -99,39 +96,28 @@ func New(opts Options) *Manager {
 	}
 
 	m := &Manager{opts: opts, accepted: make(chan model.Lease, 1), checking: make(chan struct{}, 1)}
-	if _, err := statedir.Load(m.path(), &m.job); err != nil {
-		opts.Logger.Warn("cannot read the state of the last restart; if it left mysqld stopped, start mysqld manually", "error", err)
-		m.job = job{}
-	}
-	if m.job.Running() {
-		if m.job.Phase != model.RestartDraining {
+	m.job = statedir.Open[job](opts.Files, statedir.RestartFile)
+	if j := m.current(); j.Running() {
+		if j.Phase != model.RestartDraining {
 			// mysqld may be about to stop. Take control of the threads, so that nothing starts the I/O thread yet.
-			m.hold = opts.Threads.Adopt(threads.Restart, m.job.threads())
+			m.hold = opts.Threads.Adopt(threads.Restart, j.threads())
 		}
 		m.accepted <- nil
 	}
 	return m
 }
 
-func (m *Manager) path() string { return filepath.Join(m.opts.Instance.StateDir, StateFile) }
-
 // current returns a copy of the state of the running restart, or of the last one.
-func (m *Manager) current() job {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.job
-}
+func (m *Manager) current() job { return m.job.Get() }
 
-// update changes the state of the current restart, and saves it in [StateFile]. The change takes effect in this process
+// update changes the state of the current restart, and saves it in restart.json. The change takes effect in this process
 // even if it cannot be saved.
 func (m *Manager) update(change func(*job)) error {
-	m.mu.Lock()
-	change(&m.job)
-	saved := m.job
-	m.mu.Unlock()
-
-	m.opts.TriggerProbe()
-	if err := statedir.Store(m.path(), saved); err != nil {
+	err := m.job.Commit(statedir.NoTimeout, func(j *job) {
+		change(j)
+		m.opts.TriggerProbe() // before the write, which may hang
+	})
+	if err != nil {
 		return fmt.Errorf("save the state of the restart: %w", err)
 	}
 	return nil
@@ -139,11 +125,7 @@ func (m *Manager) update(change func(*job)) error {
 
 // updateOrWarn changes and saves the state of the current restart, and only logs a failure to save it. It is for
 // changes that the next sidecar process does not need in order to resume the restart.
-func (m *Manager) updateOrWarn(change func(*job)) {
-	if err := m.update(change); err != nil {
-		m.opts.Logger.Warn("cannot save the state of the restart", "error", err)
-	}
-}
+func (m *Manager) updateOrWarn(change func(*job)) { _ = m.update(change) }
 
 // Conditions returns the node's status condition while a restart is running, or after one has left mysqld down, and
 // otherwise nil. The condition keeps load balancers and automatic healing away from the node. A server that did not
@@ -178,11 +160,12 @@ func (m *Manager) RestartStatus(ctx context.Context) (model.RestartStatus, error
 func (m *Manager) Cancel(by string) (id string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.job.Running() {
+	j := m.current()
+	if !j.Running() {
 		return ""
 	}
 	m.cancelledBy = by
-	return m.job.ID
+	return j.ID
 }
 
 var errCancelled = errors.New("the restart was cancelled")
@@ -253,8 +236,11 @@ func (m *Manager) BeginRestart(ctx context.Context, req model.RestartRequest) (m
 		return check, err
 	}
 
+	m.mu.Lock()
+	m.cancelledBy = ""
+	m.mu.Unlock()
+
 	m.updateOrWarn(func(j *job) {
-		m.cancelledBy = ""
 		*j = job{RestartStatus: status, Token: lease.Token(), Datadir: facts.self.Datadir}
 		j.MayBlockCommits = slices.Contains(req.Override, guardSemiSync)
 		j.rememberReplication(facts)

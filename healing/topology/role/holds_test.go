@@ -5,8 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
-	"maps"
 	"math/rand/v2"
 	"os"
 	"strconv"
@@ -18,6 +18,7 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
+	"resilver/watchdog/sys/statedir"
 )
 
 // This file gives each simulated sidecar the real owner of the replication threads, and runs its other holders against
@@ -37,7 +38,7 @@ func (n *node) isRepairing() bool { return n.repairedBy != nil && n.repairedBy =
 func (s *sidecar) newThreadOwner() *threads.Owner {
 	return threads.New(threads.Options{
 		Server:  s,
-		Store:   s,
+		Files:   &statedir.Dir{Logger: slog.New(slog.DiscardHandler), Disk: holdsDisk{s}},
 		Primary: fakeConsensus{s}.Primary,
 		CheckRefetch: func(context.Context) error {
 			return s.sqlStep("asks its source", func() error {
@@ -52,15 +53,27 @@ func (s *sidecar) newThreadOwner() *threads.Owner {
 	})
 }
 
-func (s *sidecar) Load() (threads.Records, error) { return s.holdRecords, nil }
+// holdsDisk is a state_dir that has only threads.json, decoded in holdRecords.
+type holdsDisk struct{ *sidecar }
 
-func (s *sidecar) Save(records threads.Records) (err error) {
+func (s holdsDisk) Read(path string) ([]byte, error) {
+	if path != statedir.ThreadsFile.In("") || len(s.holdRecords) == 0 {
+		return nil, fs.ErrNotExist
+	}
+	data, err := json.MarshalIndent(s.holdRecords, "", "  ")
+	return append(data, '\n'), err
+}
+
+func (s holdsDisk) Write(_ string, data []byte) (err error) {
 	s.w.withLock(func() {
 		if s.stateDirFull || s.wasKilled() {
 			err = errLost
 			return
 		}
-		s.holdRecords = maps.Clone(records)
+		s.holdRecords = nil
+		if data != nil {
+			err = json.Unmarshal(data, &s.holdRecords)
+		}
 	})
 	return err
 }

@@ -68,9 +68,6 @@ func (r *Reconciler) adoptLegacyStoppedThreads() {
 	r.save(saved)
 }
 
-// StateFile is the file in state_dir that holds the [PersistentState].
-const StateFile = "role.json"
-
 // StateFromLastSeen builds a [PersistentState] for a sidecar that was upgraded from an older release. Those releases
 // saved only the last observation of mysqld and its role.
 func StateFromLastSeen(last state.Observation, role state.Role) PersistentState {

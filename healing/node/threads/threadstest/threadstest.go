@@ -7,6 +7,7 @@ import (
 
 	"resilver/healing/node/threads"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // Owner returns a threads.Owner, which decides who may stop and start the replication threads, for use in tests. It
@@ -14,7 +15,7 @@ import (
 func Owner(server threads.Server, stateDir string) *threads.Owner {
 	return threads.New(threads.Options{
 		Server:        server,
-		Store:         threads.StateDir(stateDir),
+		Files:         &statedir.Dir{Path: stateDir, Logger: slog.New(slog.DiscardHandler)},
 		Primary:       func() *state.PrimaryRecord { return nil },
 		CheckReleased: func(context.Context) error { return nil },
 		CheckRefetch:  func(context.Context) error { return nil },
