@@ -98,7 +98,7 @@ func (f *fields) uint32() uint32 { return le.Uint32(f.take(4)) }
 
 func (f *fields) uint64() uint64 { return le.Uint64(f.take(8)) }
 
-func (f *fields) int64() int64 { return int64(f.uint64()) } //nolint:gosec // two's complement
+func (f *fields) int64() int64 { return int64(f.uint64()) }
 
 func (f *fields) uuid() string {
 	return fmt.Sprintf("%x-%x-%x-%x-%x", f.take(4), f.take(2), f.take(2), f.take(2), f.take(6))

@@ -21,7 +21,6 @@ type writer struct {
 	time     time.Time
 }
 
-//nolint:gosec // the fields have 32 bits
 func (w *writer) event(kind byte, flags uint16, body []byte) {
 	start := len(w.out)
 	length := headerSize + len(body) + checksumSize
@@ -151,7 +150,6 @@ func mariaDBGTID(t Transaction) []byte {
 	return append(le.AppendUint32(le.AppendUint64(nil, t.Sequence), t.Domain), flags, 0, 0, 0, 0, 0, 0)
 }
 
-//nolint:gosec // offsets, lengths and times are not negative
 func mySQLGTID(t Transaction, offset int64, length int) []byte {
 	const logicalClock, threeByteInteger, serverVersion = 2, 253, 90704
 	mayHaveStatements := byte(0)
@@ -208,7 +206,7 @@ func tablePrefix(change RowChange) []byte {
 func tableMap(change RowChange) []byte {
 	body := tablePrefix(change)
 	for _, name := range []string{change.Schema, change.Table} {
-		body = append(append(append(body, byte(len(name))), name...), 0) //nolint:gosec // a name has at most 64 characters
+		body = append(append(append(body, byte(len(name))), name...), 0)
 	}
 	const metadataSize, nullable = 0, 0b10
 	return append(body, columnCount, typeBigint, typeBigint, metadataSize, nullable)
@@ -231,7 +229,7 @@ func (f Format) rows(change RowChange) (kind byte, body []byte) {
 
 	for _, row := range []*Row{change.Before, change.After} {
 		if row != nil {
-			body = le.AppendUint64(le.AppendUint64(append(body, noNulls), uint64(row.ID)), uint64(row.V)) //nolint:gosec // two's complement
+			body = le.AppendUint64(le.AppendUint64(append(body, noNulls), uint64(row.ID)), uint64(row.V))
 		}
 	}
 	return kind, body

@@ -29,7 +29,7 @@ func (f builtin) call(name string, args []Value) (Value, error) {
 		return nil, unsupported("%s with %d arguments", name, len(args))
 	}
 	if !f.seesNull && slices.Contains(args, nil) {
-		return nil, nil //nolint:nilnil // NULL
+		return nil, nil // NULL
 	}
 	return f.run(args), nil
 }

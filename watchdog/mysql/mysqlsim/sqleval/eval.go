@@ -202,7 +202,7 @@ func (e *expr) subquery(s *scope) (Value, error) {
 	case len(result.Rows) > 1:
 		return nil, unsupported("subquery returns more than one row")
 	case len(result.Rows) == 0:
-		return nil, nil //nolint:nilnil // NULL
+		return nil, nil // NULL
 	}
 	return rowValue(result.Rows[0]), nil
 }

@@ -124,3 +124,19 @@ func TestTokenizeTellsAccountsFromVariables(t *testing.T) {
 		t.Errorf("got %v, want %v", kinds, want)
 	}
 }
+
+func TestKeys(t *testing.T) {
+	for condition, want := range map[string][]int64{
+		"v > 1 AND `ID` = 7":             {7},
+		"(id = 3) OR id IN (2, 3)":       {2, 3},
+		"id = 3 OR v = 1":                nil,
+		"id = v":                         nil,
+		"id NOT IN (1)":                  nil,
+		"id IN (SELECT id FROM s.desks)": nil,
+	} {
+		keys, listed := sqleval.Keys(condition, "id")
+		if listed != (want != nil) || listed && !reflect.DeepEqual(keys, want) {
+			t.Errorf("%s: got %v, %v, want %v", condition, keys, listed, want)
+		}
+	}
+}

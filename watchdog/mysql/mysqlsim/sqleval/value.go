@@ -47,7 +47,7 @@ func Int(v Value) int64 {
 	case int64:
 		return n
 	case *big.Int:
-		return int64(unsigned(n)) //nolint:gosec // wraps as in MySQL
+		return int64(unsigned(n))
 	}
 	return int64(math.Round(float(v)))
 }
@@ -125,7 +125,7 @@ func unsigned(v Value) uint64 {
 	if n, ok := number(v).(*big.Int); ok {
 		return n.Uint64()
 	}
-	return uint64(Int(v)) //nolint:gosec // wraps as in MySQL
+	return uint64(Int(v))
 }
 
 func fromUnsigned(n uint64) Value { return fromInteger(new(big.Int).SetUint64(n)) }
