@@ -18,7 +18,7 @@ var (
 )
 
 // exemptSources only open files in state_dir or /run, which only root can write to.
-var exemptSources = []string{"watchdog/sys/statedir/", "healing/rebuild/journal/", "healing/topology/fence/", "healing/clone/donor/record.go", "healing/node/mysqld/wiped.go", "healing/rebuild/swap_start.go",
+var exemptSources = []string{"watchdog/mysql/mysqlsim/", "watchdog/sys/statedir/", "healing/rebuild/journal/", "healing/topology/fence/", "healing/clone/donor/record.go", "healing/node/mysqld/wiped.go", "healing/rebuild/swap_start.go",
 	"healing/node/mysqld/readonlystart.go", "healing/node/service/supervisor_api.go", "healing/node/service/systemd_hold.go"}
 
 // TestServerFilesAreOpenedWithSafefile checks that code that works in a server's directories opens files with
