@@ -103,14 +103,16 @@ type Server struct {
 
 // State is a summary of a server.
 type State struct {
-	Writable       bool // an ordinary client's INSERT would be accepted now, though it may have to wait
-	ReadOnly       bool
-	Offline        bool
-	Executed       string   // gtid_executed on MySQL; gtid_binlog_state and gtid_slave_pos together on MariaDB
-	Channel        *Channel // nil without a source
-	SemiSyncSource bool     // semi-sync is enabled for the source's side
-	SemiSyncActive bool     // and it has not fallen back to asynchronous replication
-	Waiting        int      // commits that wait for an acknowledgement, or behind one that does
+	Writable        bool // an ordinary client's INSERT would be accepted now, though it may have to wait
+	ReadOnly        bool
+	SuperReadOnly   bool
+	Offline         bool
+	Executed        string   // gtid_executed on MySQL; gtid_binlog_state and gtid_slave_pos together on MariaDB
+	Channel         *Channel // nil without a source
+	SemiSyncSource  bool     // semi-sync is enabled for the source's side
+	SemiSyncActive  bool     // and it has not fallen back to asynchronous replication
+	SemiSyncReplica bool     // the next connection of the I/O thread uses semi-sync
+	Waiting         int      // commits that wait for an acknowledgement, or behind one that does
 }
 
 // Channel is the state of a replica's connection to its source.
@@ -134,13 +136,15 @@ func (s *Server) State() State {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	state := State{
-		Writable:       !s.dead && !s.stopping && !s.isOn("read_only") && !s.isOn("offline_mode"),
-		ReadOnly:       s.isOn("read_only"),
-		Offline:        s.isOn("offline_mode"),
-		Executed:       s.executedGTIDs(),
-		Channel:        s.channelState(),
-		SemiSyncSource: s.isOn(s.sourceVariable("enabled")),
-		SemiSyncActive: s.semiSync.active,
+		Writable:        !s.dead && !s.stopping && !s.isOn("read_only") && !s.isOn("offline_mode"),
+		ReadOnly:        s.isOn("read_only"),
+		SuperReadOnly:   s.engine == MySQL && s.isOn("super_read_only"),
+		Offline:         s.isOn("offline_mode"),
+		SemiSyncReplica: s.isOn(pick(s.engine, "rpl_semi_sync_replica_enabled", "rpl_semi_sync_slave_enabled")),
+		Executed:        s.executedGTIDs(),
+		Channel:         s.channelState(),
+		SemiSyncSource:  s.isOn(s.sourceVariable("enabled")),
+		SemiSyncActive:  s.semiSync.active,
 	}
 	if s.semiSync.waiting > 0 {
 		state.Waiting = max(s.semiSync.waiting, s.commits.inProgress)
