@@ -20,7 +20,7 @@
 //   - binlog.go, gtid.go, semisync.go, dump.go: the source's side of replication
 //   - channel.go, channel_statements.go, channel_status.go, filters.go, receiver.go, applier.go: the replica's side
 //   - clone.go: copying a datadir
-//   - catalog.go: session.catalogTable, catalogFunction and catalogShow answer what the files above lack
+//   - catalog.go: session.catalogTable and catalogShow answer what the files above lack
 //   - dml.go: session.dataStatement runs the remaining statements. It changes rows inside session.write, with
 //     session.lockRow and session.change, and reads them with session.rows.
 package mysqlsim

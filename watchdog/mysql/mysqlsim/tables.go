@@ -150,7 +150,7 @@ func (ss *session) Call(name string, args []sqleval.Value) (sqleval.Value, error
 		}
 		return s.binlog.logs[i].gtidsAt(numberIn(args[1])).state.position().String(), nil
 	}
-	return ss.catalogFunction(name, args)
+	return nil, unknown("the function %s", name)
 }
 
 func gtidFunction(name, firstText, secondText string) (sqleval.Value, error) {
