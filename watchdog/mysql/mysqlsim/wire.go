@@ -175,7 +175,7 @@ func appendLength(packet []byte, n int) []byte {
 	if n >= 0 && n < packetNull {
 		return append(packet, byte(n))
 	}
-	return binary.LittleEndian.AppendUint64(append(packet, 0xfe), uint64(n)) //nolint:gosec // a length is not negative
+	return append(packet, 0xfd, byte(n), byte(n>>8), byte(n>>16)) // with 0xfe, a row would look like its EOF packet
 }
 
 func appendText(packet []byte, text string) []byte {
