@@ -35,6 +35,7 @@ event_scheduler=ON mandatory_roles= partial_revokes=OFF binlog_encryption=OFF bi
 innodb_redo_log_encrypt=OFF innodb_undo_log_encrypt=OFF innodb_redo_log_capacity=104857600
 @binlog_format=ROW @gtid_next=AUTOMATIC @lock_wait_timeout=31536000 @max_execution_time=0 @cte_max_recursion_depth=1000
 @information_schema_stats_expiry=86400 @collation_server=utf8mb4_0900_ai_ci @transaction_isolation=REPEATABLE-READ
+@print_identified_with_as_hex=OFF
 @binlog_transaction_compression=OFF @sql_generate_invisible_primary_key=OFF @show_gipk_in_create_table_and_information_schema=ON
 `
 
