@@ -2,6 +2,7 @@ package mysqlsim
 
 import (
 	"slices"
+	"strings"
 
 	"resilver/watchdog/mysql/mysqlsim/sqleval"
 )
@@ -41,6 +42,10 @@ func (ss *session) catalogTable(schema, name string) (sqleval.Result, error) {
 			result.Rows = view.rows(ss)
 		}
 		return result, nil
+	}
+
+	if schema == "mysql" && slices.Contains(strings.Fields(unusedSystemTables), name) {
+		return newTable("unused"), nil
 	}
 	return sqleval.Result{}, unknown("the table %s.%s", schema, name)
 }

@@ -62,16 +62,17 @@ func schemaRows(*session) (rows [][]sqleval.Value) {
 	return rows
 }
 
-// systemTables are the tables of the schema mysql on both engines, and
-// engineSystemTables the others.
-const systemTables = `columns_priv db func general_log help_category help_keyword help_relation help_topic
-	innodb_index_stats innodb_table_stats plugin procs_priv proxies_priv servers slow_log tables_priv time_zone
-	time_zone_leap_second time_zone_name time_zone_transition time_zone_transition_type `
+// unusedSystemTables are the tables of the schema mysql that exist only to be listed and opened. They are empty.
+const unusedSystemTables = `general_log help_category help_keyword help_relation help_topic innodb_index_stats slow_log
+	time_zone time_zone_leap_second time_zone_name time_zone_transition time_zone_transition_type `
+
+// systemTables are the tables of the schema mysql on both engines, and engineSystemTables the others.
+const systemTables = unusedSystemTables + "columns_priv db func innodb_table_stats plugin procs_priv proxies_priv servers tables_priv "
 
 var engineSystemTables = map[Engine]string{
-	MySQL: `component default_roles global_grants gtid_executed password_history
+	MySQL: `component default_roles global_grants password_history
 		replication_asynchronous_connection_failover role_edges slave_master_info slave_relay_log_info user`,
-	MariaDB: "event global_priv gtid_slave_pos proc roles_mapping",
+	MariaDB: "event global_priv proc roles_mapping",
 }
 
 const pageSize = 16384
@@ -83,7 +84,7 @@ func tableRows(ss *session) [][]sqleval.Value {
 		switch {
 		case strings.HasSuffix(name, "_log"):
 			storage = "CSV"
-		case ss.server.engine == MariaDB && !strings.HasPrefix(name, "innodb_") && name != "gtid_slave_pos":
+		case ss.server.engine == MariaDB && !strings.HasPrefix(name, "innodb_"):
 			storage = "Aria"
 		}
 		rows = append(rows, []sqleval.Value{"mysql", name, "BASE TABLE", storage, int64(0), int64(pageSize), int64(0), ""})
