@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 	"time"
@@ -32,7 +33,7 @@ type logFile struct {
 
 type logEntry struct {
 	binlogfile.Transaction
-	end int64
+	gtids loggedGTIDs // up to and including this one
 }
 
 // position is a place in the binary logs.
@@ -96,7 +97,7 @@ func (s *Server) recoverBinlog() error {
 		s.recoverCommits()
 	}
 	if len(s.binlog.logs) > 0 {
-		s.binlog.gtids = s.binlog.newest().gtidsAt(s.binlog.newest().size)
+		s.binlog.gtids = *s.binlog.newest().gtidsAt(s.binlog.newest().size)
 	}
 	s.data.executed = s.data.executed.Union(s.binlog.gtids.set)
 	s.beginLog(s.binlog.end().Log + 1)
@@ -113,8 +114,10 @@ func (s *Server) addDecodedLog(path string, decoded binlogfile.Log, size int64) 
 	} else {
 		log.previous.state, err = parseGTIDList(decoded.Previous)
 	}
+	gtids := log.previous
 	for _, t := range decoded.Transactions {
-		log.entries = append(log.entries, logEntry{t, t.End})
+		gtids.add(t)
+		log.entries = append(log.entries, logEntry{t, gtids})
 	}
 	s.binlog.logs = append(s.binlog.logs, log)
 	return err
@@ -125,7 +128,7 @@ func (s *Server) addDecodedLog(path string, decoded binlogfile.Log, size int64) 
 func (s *Server) recoverCommits() {
 	log := s.binlog.newest()
 	first := slices.IndexFunc(log.entries, func(e logEntry) bool {
-		return log.number == s.data.committed.Log && e.end > s.data.committed.Offset
+		return log.number == s.data.committed.Log && e.End > s.data.committed.Offset
 	})
 
 	switch {
@@ -137,13 +140,13 @@ func (s *Server) recoverCommits() {
 	default:
 		s.logf("crash recovery commits %d transactions", len(log.entries)-first)
 		for _, e := range log.entries[first:] {
-			s.store(record{Transaction: &e.Transaction, Replicated: e.ServerID != s.serverID(), Committed: &position{log.number, e.end}})
+			s.store(record{Transaction: &e.Transaction, Replicated: e.ServerID != s.serverID(), Committed: &position{log.number, e.End}})
 		}
 	}
 
 	// MariaDB leaves a crashed log as it is.
 	if s.engine == MySQL && len(log.entries) > 0 {
-		log.size = log.entries[len(log.entries)-1].end
+		log.size = log.entries[len(log.entries)-1].End
 	}
 	s.must(s.binlog.file.open(s, s.logPath(log.number), log.size))
 	if s.engine == MySQL {
@@ -152,15 +155,12 @@ func (s *Server) recoverCommits() {
 }
 
 // gtidsAt returns the GTIDs up to an offset.
-func (log *logFile) gtidsAt(offset int64) loggedGTIDs {
-	gtids := log.previous
-	for _, e := range log.entries {
-		if e.end > offset {
-			break
-		}
-		gtids.add(e.Transaction)
+func (log *logFile) gtidsAt(offset int64) *loggedGTIDs {
+	count := sort.Search(len(log.entries), func(i int) bool { return log.entries[i].End > offset })
+	if count == 0 {
+		return &log.previous
 	}
-	return gtids
+	return &log.entries[count-1].gtids
 }
 
 // beginLog creates a log and adds it to the index.
@@ -180,13 +180,14 @@ func (s *Server) beginLog(number int) {
 func (s *Server) writeIndex(logs []*logFile) {
 	var index []byte
 	for _, log := range logs {
-		path := s.logPath(log.number)
-		if filepath.Dir(path) == s.datadir {
-			path = "./" + filepath.Base(path)
-		}
-		index = fmt.Appendln(index, path)
+		index = fmt.Appendln(index, s.indexEntry(s.logPath(log.number)))
 	}
 	s.replaceFile(s.text("log_bin_index"), index)
+}
+
+// indexEntry returns how an index file names a log.
+func (s *Server) indexEntry(path string) string {
+	return yesNo(filepath.Dir(path) == s.datadir, "./"+filepath.Base(path), path)
 }
 
 // closeBinlog appends a final event to the newest log, and clears its in-use flag.

@@ -52,6 +52,8 @@ type channel struct {
 	receiver replicaThread
 	applier  replicaThread
 
+	lacksRelayLog bool // as in a clone; MySQL starts no thread until RESET REPLICA
+
 	connected bool
 	semiSync  bool
 	source    dumpGreeting // MariaDB keeps it when the source changes
@@ -117,6 +119,10 @@ func (s *Server) loadChannel() {
 	c := &channel{options: options}
 	s.channel = c
 
+	if s.engine == MySQL && s.readFile(s.text("relay_log_index")) == nil && !s.isOn("relay_log_recovery") {
+		c.lacksRelayLog = true
+		return
+	}
 	relayLog, err := binlogfile.Decode(s.readFile(s.relayLogPath()))
 	if err != nil || s.engine == MariaDB || s.isOn("relay_log_recovery") {
 		s.logf("the relay log is discarded at startup")
@@ -135,6 +141,12 @@ func (s *Server) loadChannel() {
 
 func (s *Server) relayLogPath() string { return s.text("relay_log_basename") + ".000001" }
 
+func (s *Server) createRelayIndex() {
+	if s.relayFile.file == nil {
+		s.replaceFile(s.text("relay_log_index"), fmt.Appendln(nil, s.indexEntry(s.relayLogPath())))
+	}
+}
+
 // discardRelayLog empties the relay log. Both threads must be stopped.
 func (s *Server) discardRelayLog(when string) {
 	c := s.channel
@@ -143,6 +155,7 @@ func (s *Server) discardRelayLog(when string) {
 	}
 	c.relay = nil
 	c.retrieved = gtidset.Set{}
+	s.createRelayIndex()
 	s.must(s.relayFile.open(s, s.relayLogPath(), 0))
 	s.must(s.relayFile.append(s, s.format().Header("", time.Now()), false))
 }

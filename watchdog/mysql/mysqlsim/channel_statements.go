@@ -108,6 +108,8 @@ func (s *Server) startReplica(p *parser) (err error) {
 		return p.unexpected()
 	case c == nil || c.options["HOST"] == "":
 		return errNotReplica
+	case c.lacksRelayLog:
+		return sqlError(1872, "Replica failed to initialize applier metadata structure from the repository")
 	case !c.usesGTIDs():
 		return unknown("replication without GTIDs")
 	case until != nil && s.engine == MariaDB && c.isRunning():
@@ -175,6 +177,7 @@ func (s *Server) changeSource(p *parser) error {
 
 	options := maps.Clone(c.options)
 	maps.Copy(options, changes)
+	s.createRelayIndex()
 	s.saveOptions(options)
 	if options.address() != c.options.address() {
 		c.read = dumpEvent{}

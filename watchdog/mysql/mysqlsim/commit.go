@@ -124,9 +124,9 @@ func (s *Server) logGroup(group []*pendingCommit) (records []record) {
 		}
 		commit.session.gtid = *t
 		events = append(events, s.format().Encode(*t, log.size+int64(len(events)))...)
-		end := log.size + int64(len(events))
-		entries = append(entries, logEntry{*t, end})
-		commit.record.Committed = &position{log.number, end}
+		t.End = log.size + int64(len(events))
+		entries = append(entries, logEntry{*t, s.binlog.gtids})
+		commit.record.Committed = &position{log.number, t.End}
 		records = append(records, commit.record)
 	}
 

@@ -27,6 +27,7 @@ type dumpGreeting struct {
 	ServerID uint32
 	UUID     string
 	SemiSync bool
+	Session  uint64
 }
 
 // dumpEvent is a transaction, or else a heartbeat.
@@ -55,7 +56,7 @@ func (ss *session) serveDump(argument []byte) error {
 		return err
 	}
 	d.request.SemiSync = d.request.SemiSync && s.values[s.sourceVariable("enabled")] != nil
-	if err := ss.sendJSON(dumpGreeting{s.serverID(), s.text("server_uuid"), d.request.SemiSync}); err != nil {
+	if err := ss.sendJSON(dumpGreeting{s.serverID(), s.text("server_uuid"), d.request.SemiSync, ss.id}); err != nil {
 		return err
 	}
 	switch {
@@ -124,7 +125,7 @@ func (ss *session) sendEvents() error {
 				continue
 			}
 			event.Transaction = &entry.Transaction
-			event.End.Offset = entry.end
+			event.End.Offset = entry.End
 			event.NeedsAck = d.request.SemiSync && s.isOn(s.sourceVariable("enabled"))
 		}
 
@@ -135,7 +136,7 @@ func (ss *session) sendEvents() error {
 	}
 }
 
-// receiveAcks reads a semi-sync replica's acknowledgements.
+// receiveAcks reads a semi-sync replica's acknowledgements. A replica that has gone still counts as a client.
 func (ss *session) receiveAcks() {
 	s := ss.server
 	for {
@@ -143,11 +144,21 @@ func (ss *session) receiveAcks() {
 		var err error
 		s.unlocked(func() { err = ss.conn.readJSON(0, &at) })
 		if err != nil || ss.killed {
-			ss.kill()
 			return
 		}
 		s.semiSync.acks[ss.dump.request.ServerID] = at
 		s.reviewSemiSync()
+	}
+}
+
+// killOwnDump kills the dump thread with the given id, if it belongs to the same user.
+func (ss *session) killOwnDump(argument []byte) {
+	var id uint64
+	_ = json.Unmarshal(argument, &id) // no session has the id 0
+	for _, other := range ss.server.sessions {
+		if other.id == id && other.dump != nil && other.user == ss.user {
+			other.kill()
+		}
 	}
 }
 

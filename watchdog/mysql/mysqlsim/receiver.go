@@ -9,8 +9,14 @@ import (
 	"resilver/watchdog/mysql/mysqlsim/binlogfile"
 )
 
-// errReceiverFailed means that the I/O thread must stop. The channel shows why.
-var errReceiverFailed = errors.New("the I/O thread has failed")
+// The channel shows the details of these errors.
+var (
+	errReceiverFailed = errors.New("the I/O thread must stop")
+	errNotRegistered  = errors.New("the source refuses to register the replica")
+)
+
+// reconnectTime keeps a connection that always breaks from looping without any time passing.
+const reconnectTime = 10 * time.Millisecond
 
 // receive is the I/O thread. It reconnects at once after losing a connection, and after CONNECT_RETRY if that fails.
 func (ss *session) receive(c *channel) {
@@ -21,29 +27,61 @@ func (ss *session) receive(c *channel) {
 
 	verb := "connecting"
 	for attempt := int64(1); !ss.killed; attempt++ {
-		err := ss.connect(ctx, c.options.address(), c.options["USER"], c.options["PASSWORD"], pluginReplica)
-		if err == nil {
-			err = ss.receiveEvents(c)
-			c.connected = false
-			ss.source.hangUp()
-			if ss.killed || errors.Is(err, errReceiverFailed) {
-				return
+		if err := ss.connect(ctx, c.options.address(), c.options["USER"], c.options["PASSWORD"], pluginReplica); err != nil {
+			if !ss.killed {
+				s.reportConnectError(c, verb, attempt, err)
 			}
-			s.logf("the I/O thread has lost its connection: %v", err)
-			ss.setState(pick(s.engine, "Reconnecting after a failed source event read", "Reconnecting after a failed master event read"))
+		} else if ss.useConnection(c) {
 			verb, attempt = "reconnecting", 0
+			s.waitUntil(reconnectTime, func() bool { return ss.killed })
 			continue
 		}
 
-		if ss.killed {
-			return
-		}
-		s.reportConnectError(c, verb, attempt, err)
 		if limit := c.options.number("RETRY_COUNT"); limit > 0 && attempt >= limit {
 			return
 		}
 		s.waitUntil(max(c.options.seconds("CONNECT_RETRY"), time.Second), func() bool { return ss.killed })
 	}
+}
+
+// useConnection receives events until the connection ends, and reports whether the thread should reconnect at once.
+func (ss *session) useConnection(c *channel) bool {
+	s := ss.server
+	err := ss.receiveEvents(c)
+	ss.source.hangUp()
+	if ss.killed && c.connected && c.semiSync && s.engine == MariaDB {
+		ss.killDumpThread(c)
+	}
+	c.connected = false
+
+	switch {
+	case ss.killed, errors.Is(err, errNotRegistered):
+		return false
+	case errors.Is(err, errReceiverFailed):
+		ss.kill()
+		return false
+	}
+	s.logf("the I/O thread has lost its connection: %v", err)
+	ss.setState(pick(s.engine, "Reconnecting after a failed source event read", "Reconnecting after a failed master event read"))
+	return true
+}
+
+// killConnectionTimeout is the default of rpl_semi_sync_slave_kill_conn_timeout.
+const killConnectionTimeout = 5 * time.Second
+
+// killDumpThread logs in to the source once more to end the dump thread, as a stopping semi-sync replica of MariaDB does.
+func (ss *session) killDumpThread(c *channel) {
+	ctx, cancel := context.WithTimeout(ss.server.life, killConnectionTimeout)
+	defer cancel()
+	if ss.connect(ctx, c.options.address(), c.options["USER"], c.options["PASSWORD"], pluginReplica) != nil {
+		return
+	}
+	id := c.source.Session
+	ss.server.unlocked(func() {
+		if ss.source.sendJSON(comProcessKill, id) == nil {
+			_, _ = ss.source.read()
+		}
+	})
 }
 
 // connect opens ss.source and logs in.
@@ -135,6 +173,12 @@ func (ss *session) requestDump(c *channel) (err error) {
 		return err
 	}
 
+	// Until its I/O thread stops, MySQL expects the semi-sync header that it has not asked for this time.
+	if s.engine == MySQL && c.semiSync && !request.SemiSync {
+		s.fail(&c.receiver, 13117, "Fatal error: Failed to run 'after_read_event' hook")
+		return errReceiverFailed
+	}
+
 	c.source = source
 	c.semiSync = source.SemiSync
 	c.receiver.clearError()
@@ -147,13 +191,13 @@ func (ss *session) requestDump(c *channel) (err error) {
 }
 
 func (s *Server) reportRefusal(c *channel, refusal *Error) error {
-	if refusal.Number == 1236 {
-		s.fail(&c.receiver, pick[uint16](s.engine, 13114, 1236), "Got fatal error 1236 from %s when reading data from binary log: '%s'",
-			pick(s.engine, "source", "master"), refusal.Message)
-	} else {
-		s.fail(&c.receiver, pick[uint16](s.engine, 13120, 1597), "%s command COM_REGISTER_%s failed: %s (Errno: %d)",
-			pick(s.engine, "Source", "Master"), pick(s.engine, "REPLICA", "SLAVE"), refusal.Message, refusal.Number)
+	if refusal.Number != 1236 {
+		s.fail(&c.receiver, pick[uint16](s.engine, 13120, 1597), "%s failed: %s (Errno: %d)",
+			pick(s.engine, "Source command COM_REGISTER_REPLICA", "Master command COM_REGISTER_SLAVE"), refusal.Message, refusal.Number)
+		return errNotRegistered
 	}
+	s.fail(&c.receiver, pick[uint16](s.engine, 13114, 1236), "Got fatal error 1236 from %s when reading data from binary log: '%s'",
+		pick(s.engine, "source", "master"), refusal.Message)
 	return errReceiverFailed
 }
 

@@ -194,7 +194,15 @@ func (s *Server) shutDown() {
 		s.unlocked(func() { _ = listener.Close() })
 	}
 
-	// Commits that wait for an acknowledgement complete without one, and their clients may still get the reply.
+	// Commits that wait for an acknowledgement complete without one. MariaDB disconnects their clients first, but MySQL
+	// sends them an OK.
+	if s.engine == MariaDB {
+		for _, ss := range s.sessions {
+			if ss.committing {
+				ss.kill()
+			}
+		}
+	}
 	s.semiSync.active = false
 	s.changed.Broadcast()
 	isReplying := func(ss *session) bool { return ss.committed }

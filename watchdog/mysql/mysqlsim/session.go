@@ -221,6 +221,9 @@ func (ss *session) runCommand(command byte, argument []byte) error {
 		return ss.respond(ss.runQuery(string(argument)))
 	case comBinlogDumpGTID:
 		return errors.Join(ss.respond(reply{}, ss.serveDump(argument)), ErrDisconnect)
+	case comProcessKill:
+		ss.killOwnDump(argument)
+		return ss.respond(reply{}, nil)
 	case comClone:
 		return ss.serveClone()
 	}

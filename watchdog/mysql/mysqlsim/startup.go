@@ -105,7 +105,7 @@ func (s *Server) boot() error {
 		return err
 	}
 
-	if s.channel != nil && s.channel.usesGTIDs() && !s.isOn(pick(s.engine, "skip_replica_start", "skip_slave_start")) {
+	if s.channel != nil && s.channel.usesGTIDs() && !s.channel.lacksRelayLog && !s.isOn(pick(s.engine, "skip_replica_start", "skip_slave_start")) {
 		s.startThreads(true, true, nil)
 	}
 	return nil

@@ -15,11 +15,12 @@ import (
 	"resilver/watchdog/mysql/mysqlsim/sqleval"
 )
 
-// Commands of the client protocol. Between simulated servers, the last two and their replies carry JSON.
+// Commands of the client protocol. Only simulated servers send comProcessKill and the last two, with JSON.
 const (
 	comQuit           = 0x01
 	comInitDB         = 0x02
 	comQuery          = 0x03
+	comProcessKill    = 0x0c
 	comPing           = 0x0e
 	comBinlogDumpGTID = 0x1e
 	comClone          = 0x20
