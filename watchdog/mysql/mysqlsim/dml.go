@@ -25,6 +25,8 @@ func (ss *session) dataStatement(p *parser) (reply, error) {
 		return ss.insert(p, replaceExisting)
 	case ss.server.engine == MariaDB && p.accept("UPDATE", "mysql", ".", "event"):
 		return reply{}, ss.updateEvents()
+	case p.accept("ALTER", "EVENT"):
+		return reply{}, ss.alterEvent(p)
 	case p.accept("UPDATE"):
 		return ss.update(p)
 	case p.accept("DELETE", "FROM"):
@@ -35,14 +37,6 @@ func (ss *session) dataStatement(p *parser) (reply, error) {
 		return reply{Result: newTable("formatID gtrid_length bqual_length data")}, p.end()
 	}
 	return reply{}, p.unexpected()
-}
-
-// updateEvents changes nothing, because there are no events. Locks and read_only still apply.
-func (ss *session) updateEvents() error {
-	if err := ss.requireOnTable("UPDATE", "mysql", "event"); err != nil {
-		return err
-	}
-	return ss.write(func() error { return nil })
 }
 
 // userTableName consumes the name of a user table on which the session needs a privilege.

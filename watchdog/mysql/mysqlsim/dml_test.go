@@ -168,3 +168,19 @@ func TestRowStatementsNeedPrivileges(t *testing.T) {
 		}
 	})
 }
+
+func TestEventStatementsRevealLocks(t *testing.T) {
+	node, ctx := startDataNode(t, mysqlsim.MariaDB, 1), t.Context()
+	locks := func() string {
+		backup, err := node.product.BackupState(ctx)
+		node.check(err)
+		lock, err := node.product.PromotionLock(ctx)
+		return printed([]bool{backup.BlocksDDL, lock.Kind == model.GlobalReadLock}, err)
+	}
+
+	wantPrinted(t, locks(), "[false false]")
+	node.exec("FLUSH TABLES WITH READ LOCK")
+	wantPrinted(t, locks(), "[true true]")
+	node.exec("UNLOCK TABLES", "BACKUP STAGE START", "BACKUP STAGE BLOCK_DDL")
+	wantPrinted(t, locks(), "[true false]")
+}

@@ -44,7 +44,7 @@ func TestSelect(t *testing.T) {
 		{`SELECT CONCAT('a', NULL), CONCAT_WS('|', 1, NULL, 'b'), QUOTE('it''s'), TRIM(BOTH '\'' FROM "'a'")`, `[[<nil> 1|b 'it\'s' a]]`},
 		{"SELECT CRC32('MySQL'), CAST(CONV(LEFT(SHA2('abc', 256), 16), 16, 10) AS UNSIGNED) + 1", "[[3259397556 13436514500253700075]]"},
 		{`SELECT CAST(JSON_VALUE('{"access":18446744073709551615}', '$.access') AS UNSIGNED) & 6`, "[[6]]"},
-		{"SELECT TIMESTAMPDIFF(SECOND, NOW() - INTERVAL 2 MINUTE, NOW()) >= 120, CONVERT_TZ(FROM_UNIXTIME(0), 'SYSTEM', '+01:00')", "[[1 1970-01-01 01:00:00]]"},
+		{"SELECT TIMESTAMPDIFF(SECOND, NOW() - INTERVAL 2 MINUTE, NOW()) >= 120, CONVERT_TZ(FROM_UNIXTIME(60), 'SYSTEM', '+01:00')", "[[1 1970-01-01 01:01:00]]"},
 		{"SELECT /* no */ CASE 2 WHEN 1 THEN 'a' WHEN 2 THEN 'b' END /*!80000 , IF(NULL, 1, 2) */;", "[[b 2]]"},
 		{`SELECT id FROM s.people WHERE name LIKE '%\\_' OR name LIKE 'A_N' OR name REGEXP '^x'`, "[[1] [3]]"},
 		{"SELECT name FROM s.people FORCE INDEX (`PRIMARY`) ORDER BY boss DESC, 1 LIMIT 1, 2 FOR UPDATE", "[[Bob] [BOB]]"},
