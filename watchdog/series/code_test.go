@@ -155,7 +155,8 @@ func literals(t *testing.T, dir string, show func(at, text string, d ast.Decl, n
 func literalsOf(t *testing.T, dir string, tests bool, show func(at, text string, d ast.Decl, n ast.Node)) {
 	files := token.NewFileSet()
 	err := filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
-		if err == nil && e.Name() == "testdata" {
+		// The simulated server parses SQL instead of sending it, and plays one version of each engine.
+		if err == nil && (e.Name() == "testdata" || e.Name() == "mysqlsim") {
 			return filepath.SkipDir
 		}
 		if err != nil || !strings.HasSuffix(path, ".go") || strings.HasSuffix(path, "_test.go") != tests {
