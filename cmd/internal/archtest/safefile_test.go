@@ -17,7 +17,7 @@ var (
 	harmlessOpen = regexp.MustCompile(`"/proc/|\bPath\(pid, |O_DIRECTORY|\+ "/\."|O_EXCL|O_PATH`)
 )
 
-// exemptSources only open files in state_dir or /run, which only root can write to.
+// exemptSources only open files in state_dir or /run, which only root can write to, or are the simulated mysqld.
 var exemptSources = []string{"watchdog/mysql/mysqlsim/", "watchdog/sys/statedir/", "healing/rebuild/journal/", "healing/topology/fence/", "healing/clone/donor/record.go", "healing/node/mysqld/wiped.go", "healing/rebuild/swap_start.go",
 	"healing/node/mysqld/readonlystart.go", "healing/node/service/supervisor_api.go", "healing/node/service/systemd_hold.go"}
 

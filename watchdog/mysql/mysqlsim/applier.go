@@ -23,14 +23,14 @@ func (ss *session) applyRelayLog(c *channel) {
 			return
 		}
 		if len(c.relay) == 0 {
-			ss.setState(pick(s.engine, "Replica", "Slave") + " has read all relay log; waiting for more updates")
+			ss.state = pick(s.engine, "Replica", "Slave") + " has read all relay log; waiting for more updates"
 			s.waitUntil(forever, func() bool { return mustStop() || len(c.relay) > 0 })
 			continue
 		}
 
 		event := c.relay[0]
 		if remaining := time.Until(event.Transaction.Time.Add(c.options.seconds("DELAY"))); remaining > 0 && c.options["DELAY"] != "0" {
-			ss.setState(pick(s.engine, "Waiting until SOURCE_DELAY seconds after source executed event", "Waiting until MASTER_DELAY seconds after master executed event"))
+			ss.state = pick(s.engine, "Waiting until SOURCE_DELAY seconds after source executed event", "Waiting until MASTER_DELAY seconds after master executed event")
 			s.waitUntil(remaining, mustStop)
 			continue
 		}

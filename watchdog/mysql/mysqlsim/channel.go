@@ -177,7 +177,7 @@ func (s *Server) startThreads(receiver, applier bool, until *untilCondition) {
 	if receiver && !c.receiver.running() {
 		c.semiSync = s.isSemiSyncReplica()
 		s.startThread(&c.receiver, roleReceiver, pick(s.engine, "Connect", "Slave_IO"), (*session).receive)
-		c.receiver.session.setState(pick(s.engine, "Connecting to source", "Connecting to master"))
+		c.receiver.session.state = pick(s.engine, "Connecting to source", "Connecting to master")
 	}
 	if applier && !c.applier.running() {
 		c.until = until

@@ -25,7 +25,7 @@ type pendingCommit struct {
 // commitTransaction makes a transaction durable and visible. It cannot be killed.
 func (ss *session) commitTransaction(t binlogfile.Transaction) error {
 	s := ss.server
-	ss.setState(pick(s.engine, "waiting for handler commit", "Commit"))
+	ss.state = pick(s.engine, "waiting for handler commit", "Commit")
 	s.commits.inProgress++
 	defer func() {
 		s.commits.inProgress--

@@ -78,7 +78,7 @@ func (ss *session) serveDump(argument []byte) error {
 	}
 	ss.dump = d
 	ss.command = pick(s.engine, "Binlog Dump GTID", "Binlog Dump")
-	ss.setState(pick(s.engine, "Source has sent all binlog to replica; waiting for more updates", "Master has sent all binlog to slave; waiting for more updates"))
+	ss.state = pick(s.engine, "Source has sent all binlog to replica; waiting for more updates", "Master has sent all binlog to slave; waiting for more updates")
 	if d.request.SemiSync {
 		s.spawn(ss.receiveAcks)
 	}

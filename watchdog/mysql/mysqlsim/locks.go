@@ -33,8 +33,9 @@ func (ss *session) await(state string, timeout time.Duration, ready func() bool)
 	if ready() {
 		return nil
 	}
-	defer ss.setState(ss.state)
-	ss.setState(state)
+	previous := ss.state
+	defer func() { ss.state = previous }()
+	ss.state = state
 
 	inTime := ss.server.waitUntil(timeout, func() bool { return ss.interrupted || ready() })
 	switch {

@@ -62,7 +62,7 @@ func (ss *session) useConnection(c *channel) bool {
 		return false
 	}
 	s.logf("the I/O thread has lost its connection: %v", err)
-	ss.setState(pick(s.engine, "Reconnecting after a failed source event read", "Reconnecting after a failed master event read"))
+	ss.state = pick(s.engine, "Reconnecting after a failed source event read", "Reconnecting after a failed master event read")
 	return true
 }
 
@@ -143,7 +143,7 @@ func (ss *session) receiveEvents(c *channel) (err error) {
 		if !c.connected {
 			s.logf("the I/O thread has connected to %s, with semi-sync %s", c.options.address(), onOff(c.semiSync))
 			c.connected = true
-			ss.setState(pick(s.engine, "Waiting for source to send event", "Waiting for master to send event"))
+			ss.state = pick(s.engine, "Waiting for source to send event", "Waiting for master to send event")
 		}
 
 		s.queueEvent(c, event)

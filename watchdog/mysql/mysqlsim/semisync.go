@@ -94,13 +94,13 @@ func (ss *session) awaitAcknowledgement(end position) {
 
 	isAcknowledged := func() bool { return m.acknowledged.compare(end) >= 0 }
 	previous := ss.state
-	ss.setState(pick(s.engine, "Waiting for semi-sync ACK from replica", "Waiting for semi-sync ACK from slave"))
+	ss.state = pick(s.engine, "Waiting for semi-sync ACK from replica", "Waiting for semi-sync ACK from slave")
 	m.waiting++
 	inTime := s.waitUntil(time.Duration(min(s.number(s.sourceVariable("timeout")), 1<<40))*time.Millisecond, func() bool {
 		return isAcknowledged() || !m.active || s.engine == MariaDB && (ss.interrupted || s.skipsWait())
 	})
 	m.waiting--
-	ss.setState(previous)
+	ss.state = previous
 
 	if !inTime {
 		s.logf("semi-sync times out, and falls back to asynchronous replication")

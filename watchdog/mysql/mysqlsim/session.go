@@ -75,8 +75,6 @@ func (s *Server) newSession(role role, user, command string) *session {
 
 func (ss *session) isApplier() bool { return ss.role == roleApplier }
 
-func (ss *session) setState(state string) { ss.state = state }
-
 // end removes the session, which releases its locks.
 func (ss *session) end() {
 	s := ss.server
@@ -247,7 +245,7 @@ func (ss *session) runQuery(text string) (result reply, err error) {
 	statement := Statement{Session: ss.id, User: ss.user, Text: text, Changes: changesState(text)}
 	s.lastQueryID++
 	ss.command, ss.query, ss.queryID = "Query", text, s.lastQueryID
-	ss.setState("executing")
+	ss.state = "executing"
 	if s.hooks.Before != nil {
 		s.unlocked(func() { err = s.hooks.Before(statement) })
 	}
