@@ -52,7 +52,11 @@ func TestSidecar(t *testing.T) {
 			fmt.Fprintln(os.Stderr, "sidecar:", err)
 			syscall.Exit(3)
 		}
-		syscall.Exit(0) // without waiting for the remaining goroutines
+
+		// A state file changes in memory first, so an idle sidecar may still be writing it. A real sidecar waits for
+		// its writes before it exits. The clock does not advance here, so no failed work gets another attempt.
+		synctest.Wait()
+		syscall.Exit(0) // the background loops never return
 	})
 }
 
