@@ -186,7 +186,7 @@ func init() {
 	*hookOf[func(context.Context, string, net.Addr, net.Addr) (any, error)]("net.socket") = openSocket
 
 	type getUcred = func(int, int, int) (*unix.Ucred, error)
-	intercept("golang.org/x/sys/unix.GetsockoptUcred", func(getUcred) getUcred {
+	Intercept("golang.org/x/sys/unix.GetsockoptUcred", func(getUcred) getUcred {
 		return func(descriptor, _, _ int) (*unix.Ucred, error) {
 			conn, ok := Current().sockets[uintptr(descriptor)].(*stream)
 			if !ok {
@@ -195,7 +195,7 @@ func init() {
 			return &unix.Ucred{Pid: int32(conn.peer.owner.PID), Uid: uint32(os.Geteuid()), Gid: uint32(os.Getegid())}, nil
 		}
 	})
-	intercept("golang.org/x/sys/unix.SetsockoptInt", func(func(int, int, int, int) error) func(int, int, int, int) error {
+	Intercept("golang.org/x/sys/unix.SetsockoptInt", func(func(int, int, int, int) error) func(int, int, int, int) error {
 		return func(descriptor, level, option, value int) error {
 			conn, ok := Current().sockets[uintptr(descriptor)].(*stream)
 			if ok && level == unix.IPPROTO_TCP && option == unix.TCP_USER_TIMEOUT {

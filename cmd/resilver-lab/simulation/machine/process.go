@@ -148,3 +148,6 @@ func (p *Process) find(pid int) *Process {
 	}
 	return nil
 }
+
+// Parent returns the process that has started p, or nil if the test has.
+func (p *Process) Parent() *Process { return p.parent }

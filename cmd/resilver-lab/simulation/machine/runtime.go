@@ -43,9 +43,9 @@ type clock struct {
 	slept  time.Duration // for which the monotonic clock has stood still
 }
 
-// intercept replaces a function in the whole binary. Its name must be a literal, which the overlay looks for. The
+// Intercept replaces a function in the whole binary. Its name must be a literal, which the overlay looks for. The
 // receiver of a method is the first argument.
-func intercept[F any](name string, replace func(real F) F) {
+func Intercept[F any](name string, replace func(real F) F) {
 	hook := hookOf[F](name)
 	*hook = replace(*hook)
 }

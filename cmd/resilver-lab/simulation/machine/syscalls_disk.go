@@ -31,7 +31,7 @@ func track(file *os.File) *os.File {
 
 func interceptOpen() {
 	type openFile = func(string, int, os.FileMode) (*os.File, error)
-	intercept("os.OpenFile", func(real openFile) openFile {
+	Intercept("os.OpenFile", func(real openFile) openFile {
 		return func(path string, flag int, mode os.FileMode) (*os.File, error) {
 			if disk := diskOf(path); disk != nil && flag&os.O_CREATE != 0 {
 				if _, err := os.Lstat(path); err != nil {
@@ -44,17 +44,17 @@ func interceptOpen() {
 			return track(file), err
 		}
 	})
-	intercept("os.NewFile", func(real func(uintptr, string) *os.File) func(uintptr, string) *os.File {
+	Intercept("os.NewFile", func(real func(uintptr, string) *os.File) func(uintptr, string) *os.File {
 		return func(descriptor uintptr, name string) *os.File { return track(real(descriptor, name)) }
 	})
 	type openInRoot = func(*os.Root, string, int, os.FileMode) (*os.File, error)
-	intercept("os.Root.OpenFile", func(real openInRoot) openInRoot {
+	Intercept("os.Root.OpenFile", func(real openInRoot) openInRoot {
 		return func(root *os.Root, name string, flag int, mode os.FileMode) (*os.File, error) {
 			file, err := real(root, name, flag, mode)
 			return track(file), err
 		}
 	})
-	intercept("os.File.Close", func(real func(*os.File) error) func(*os.File) error {
+	Intercept("os.File.Close", func(real func(*os.File) error) func(*os.File) error {
 		return func(file *os.File) error {
 			if p := Current(); p != nil {
 				delete(p.files, file)
@@ -65,7 +65,7 @@ func interceptOpen() {
 }
 
 func interceptWrites() {
-	intercept("os.File.Write", func(real func(*os.File, []byte) (int, error)) func(*os.File, []byte) (int, error) {
+	Intercept("os.File.Write", func(real func(*os.File, []byte) (int, error)) func(*os.File, []byte) (int, error) {
 		return func(file *os.File, data []byte) (int, error) {
 			if disk := diskOfFile(file); disk != nil {
 				if err := disk.allocate("write", file.Name()); err != nil {
@@ -77,7 +77,7 @@ func interceptWrites() {
 		}
 	})
 	type writeAt = func(*os.File, []byte, int64) (int, error)
-	intercept("os.File.WriteAt", func(real writeAt) writeAt {
+	Intercept("os.File.WriteAt", func(real writeAt) writeAt {
 		return func(file *os.File, data []byte, offset int64) (int, error) {
 			disk := diskOfFile(file)
 			if disk.wait(); disk.isFull() {
@@ -88,7 +88,7 @@ func interceptWrites() {
 			return real(file, data, offset)
 		}
 	})
-	intercept("os.File.Sync", func(real func(*os.File) error) func(*os.File) error {
+	Intercept("os.File.Sync", func(real func(*os.File) error) func(*os.File) error {
 		return func(file *os.File) error {
 			if disk := diskOfFile(file); disk != nil {
 				disk.commit("syncs", file.Name())
@@ -98,7 +98,7 @@ func interceptWrites() {
 			return real(file)
 		}
 	})
-	intercept("syscall.Fdatasync", func(real func(int) error) func(int) error {
+	Intercept("syscall.Fdatasync", func(real func(int) error) func(int) error {
 		return func(descriptor int) error {
 			if p := Current(); p != nil {
 				for file := range p.files {
@@ -110,7 +110,13 @@ func interceptWrites() {
 			return real(descriptor)
 		}
 	})
-	intercept("os.Rename", func(real func(string, string) error) func(string, string) error {
+	Intercept("golang.org/x/sys/unix.Syncfs", func(func(int) error) func(int) error {
+		return func(int) error {
+			clear(Current().Host.unsynced)
+			return nil
+		}
+	})
+	Intercept("os.Rename", func(real func(string, string) error) func(string, string) error {
 		return func(from, to string) error {
 			disk := diskOf(to)
 			disk.commit("replaces", to)
@@ -121,7 +127,7 @@ func interceptWrites() {
 			return err
 		}
 	})
-	intercept("os.Remove", func(real func(string) error) func(string) error {
+	Intercept("os.Remove", func(real func(string) error) func(string) error {
 		return func(path string) error {
 			if disk := diskOf(path); disk != nil {
 				if _, err := os.Lstat(path); err == nil {
@@ -131,7 +137,7 @@ func interceptWrites() {
 			return real(path)
 		}
 	})
-	intercept("golang.org/x/sys/unix.Statfs", func(real func(string, *unix.Statfs_t) error) func(string, *unix.Statfs_t) error {
+	Intercept("golang.org/x/sys/unix.Statfs", func(real func(string, *unix.Statfs_t) error) func(string, *unix.Statfs_t) error {
 		return func(path string, stat *unix.Statfs_t) error {
 			err := real(path, stat)
 			stat.Bsize, stat.Frsize, stat.Blocks = blockSize, blockSize, diskSize/blockSize
@@ -155,7 +161,7 @@ func diskOfFile(file *os.File) *Disk {
 // interceptLocks turns POSIX locks, which belong to the one real process, into locks of the open file.
 func interceptLocks() {
 	type fcntl = func(uintptr, int, *unix.Flock_t) error
-	intercept("golang.org/x/sys/unix.FcntlFlock", func(real fcntl) fcntl {
+	Intercept("golang.org/x/sys/unix.FcntlFlock", func(real fcntl) fcntl {
 		return func(descriptor uintptr, command int, lock *unix.Flock_t) error {
 			p := Current()
 			var file syscall.Stat_t

@@ -32,9 +32,9 @@ var exitStatuses = map[*os.ProcessState]int{}
 
 func interceptExec() {
 	type start = func(*exec.Cmd, proc.ChildOptions) (*proc.Child, error)
-	intercept("resilver/watchdog/sys/proc.Start", func(start) start { return startChild })
+	Intercept("resilver/watchdog/sys/proc.Start", func(start) start { return startChild })
 
-	intercept("os/exec.Cmd.Start", func(real func(*exec.Cmd) error) func(*exec.Cmd) error {
+	Intercept("os/exec.Cmd.Start", func(real func(*exec.Cmd) error) func(*exec.Cmd) error {
 		return func(cmd *exec.Cmd) error {
 			if Current() == nil {
 				return real(cmd)
@@ -42,7 +42,7 @@ func interceptExec() {
 			return fmt.Errorf("execute %s: the simulation starts programs only with proc.Start", cmd.Path)
 		}
 	})
-	intercept("os.ProcessState.ExitCode", func(real func(*os.ProcessState) int) func(*os.ProcessState) int {
+	Intercept("os.ProcessState.ExitCode", func(real func(*os.ProcessState) int) func(*os.ProcessState) int {
 		return func(state *os.ProcessState) int {
 			if status, simulated := exitStatuses[state]; simulated {
 				return status
@@ -50,7 +50,7 @@ func interceptExec() {
 			return real(state)
 		}
 	})
-	intercept("os.ProcessState.String", func(real func(*os.ProcessState) string) func(*os.ProcessState) string {
+	Intercept("os.ProcessState.String", func(real func(*os.ProcessState) string) func(*os.ProcessState) string {
 		return func(state *os.ProcessState) string {
 			switch status, simulated := exitStatuses[state]; {
 			case !simulated:
@@ -64,7 +64,7 @@ func interceptExec() {
 	})
 
 	// Which thread runs a goroutine differs from run to run.
-	intercept("golang.org/x/sys/unix.Gettid", func(func() int) func() int { return func() int { return -1 } })
+	Intercept("golang.org/x/sys/unix.Gettid", func(func() int) func() int { return func() int { return -1 } })
 }
 
 // startChild is proc.Start. The child is not confined, and keeps the user of the test.
@@ -121,7 +121,7 @@ func kill(pid int, signal syscall.Signal) error {
 }
 
 func interceptSignals() {
-	intercept("syscall.Kill", func(real func(int, syscall.Signal) error) func(int, syscall.Signal) error {
+	Intercept("syscall.Kill", func(real func(int, syscall.Signal) error) func(int, syscall.Signal) error {
 		return func(pid int, signal syscall.Signal) error {
 			if Current() == nil {
 				return real(pid, signal)
@@ -129,7 +129,7 @@ func interceptSignals() {
 			return kill(pid, signal)
 		}
 	})
-	intercept("os.Process.Signal", func(real func(*os.Process, os.Signal) error) func(*os.Process, os.Signal) error {
+	Intercept("os.Process.Signal", func(real func(*os.Process, os.Signal) error) func(*os.Process, os.Signal) error {
 		return func(target *os.Process, signal os.Signal) error {
 			if Current() == nil {
 				return real(target, signal)
@@ -142,7 +142,7 @@ func interceptSignals() {
 	})
 
 	// A simulated process gets only SIGTERM, through its context.
-	intercept("os/signal.Notify", func(real func(chan<- os.Signal, ...os.Signal)) func(chan<- os.Signal, ...os.Signal) {
+	Intercept("os/signal.Notify", func(real func(chan<- os.Signal, ...os.Signal)) func(chan<- os.Signal, ...os.Signal) {
 		return func(c chan<- os.Signal, signals ...os.Signal) {
 			if Current() == nil {
 				real(c, signals...)
@@ -151,7 +151,7 @@ func interceptSignals() {
 	})
 
 	// A pidfd is the pid itself, because pids are never reused here. No real descriptor is that high.
-	intercept("golang.org/x/sys/unix.PidfdOpen", func(func(int, int) (int, error)) func(int, int) (int, error) {
+	Intercept("golang.org/x/sys/unix.PidfdOpen", func(func(int, int) (int, error)) func(int, int) (int, error) {
 		return func(pid, _ int) (int, error) {
 			if Current().find(pid) == nil {
 				return -1, unix.ESRCH
@@ -160,11 +160,11 @@ func interceptSignals() {
 		}
 	})
 	type sendSignal = func(int, unix.Signal, *unix.Siginfo, int) error
-	intercept("golang.org/x/sys/unix.PidfdSendSignal", func(sendSignal) sendSignal {
+	Intercept("golang.org/x/sys/unix.PidfdSendSignal", func(sendSignal) sendSignal {
 		return func(pid int, signal unix.Signal, _ *unix.Siginfo, _ int) error { return kill(pid, signal) }
 	})
 	type poll = func([]unix.PollFd, int) (int, error)
-	intercept("golang.org/x/sys/unix.Poll", func(poll) poll {
+	Intercept("golang.org/x/sys/unix.Poll", func(poll) poll {
 		return func(pidfds []unix.PollFd, milliseconds int) (int, error) {
 			target := Current().find(int(pidfds[0].Fd))
 			if target == nil {
@@ -184,13 +184,13 @@ func interceptSignals() {
 
 // interceptProcfs answers for the caller's host in place of /proc.
 func interceptProcfs() {
-	intercept("resilver/watchdog/sys/proc.BootID", func(func() string) func() string {
+	Intercept("resilver/watchdog/sys/proc.BootID", func(func() string) func() string {
 		return func() string { return Current().Host.bootID() }
 	})
-	intercept("resilver/watchdog/sys/proc.readBootID", func(func() (string, error)) func() (string, error) {
+	Intercept("resilver/watchdog/sys/proc.readBootID", func(func() (string, error)) func() (string, error) {
 		return func() (string, error) { return Current().Host.bootID(), nil }
 	})
-	intercept("resilver/watchdog/sys/proc.ReadStat", func(func(int) (proc.Stat, error)) func(int) (proc.Stat, error) {
+	Intercept("resilver/watchdog/sys/proc.ReadStat", func(func(int) (proc.Stat, error)) func(int) (proc.Stat, error) {
 		return func(pid int) (proc.Stat, error) {
 			if pid == 1 {
 				return proc.Stat{State: 'S'}, nil
@@ -201,7 +201,7 @@ func interceptProcfs() {
 			return proc.Stat{}, fs.ErrNotExist
 		}
 	})
-	intercept("resilver/watchdog/sys/proc.Args", func(func(int) ([]string, error)) func(int) ([]string, error) {
+	Intercept("resilver/watchdog/sys/proc.Args", func(func(int) ([]string, error)) func(int) ([]string, error) {
 		return func(pid int) ([]string, error) {
 			if p := Current().find(pid); p != nil {
 				return slices.Clone(p.Args), nil
@@ -209,10 +209,10 @@ func interceptProcfs() {
 			return []string{""}, fs.ErrNotExist
 		}
 	})
-	intercept("resilver/watchdog/sys/proc.Owner", func(real func(int) (uint32, uint32, error)) func(int) (uint32, uint32, error) {
+	Intercept("resilver/watchdog/sys/proc.Owner", func(real func(int) (uint32, uint32, error)) func(int) (uint32, uint32, error) {
 		return func(int) (uid, gid uint32, err error) { return uint32(os.Geteuid()), uint32(os.Getegid()), nil }
 	})
-	intercept("resilver/watchdog/sys/proc.Path", func(real func(int, string) string) func(int, string) string {
+	Intercept("resilver/watchdog/sys/proc.Path", func(real func(int, string) string) func(int, string) string {
 		return func(pid int, name string) string {
 			if Current().find(pid) != nil { // its files and namespaces are those of the test
 				return filepath.Join("/proc/self", name)
@@ -222,7 +222,7 @@ func interceptProcfs() {
 	})
 
 	type clockGettime = func(int32, *unix.Timespec) error
-	intercept("golang.org/x/sys/unix.ClockGettime", func(clockGettime) clockGettime {
+	Intercept("golang.org/x/sys/unix.ClockGettime", func(clockGettime) clockGettime {
 		return func(id int32, result *unix.Timespec) error {
 			if id != unix.CLOCK_BOOTTIME {
 				return unix.EINVAL

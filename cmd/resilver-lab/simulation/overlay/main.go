@@ -4,7 +4,7 @@
 // The overlay changes no file of the toolchain or the product. It has two kinds of changes:
 //   - A file in patches/ is added to its package. A function in it replaces the package's function of that name, which
 //     stays available as real_NAME. A struct in it adds fields to the package's struct of that name, if there is one.
-//   - Each function that package machine names in a call of intercept gets a hook.
+//   - Each function that the simulation names in a call of machine.Intercept gets a hook.
 //
 // If a Go release renames one of these functions, this command or the compiler says which.
 package main
@@ -26,12 +26,12 @@ import (
 var patches embed.FS
 
 const (
-	machineDir = "cmd/resilver-lab/simulation/machine"
-	sysModule  = "golang.org/x/sys"
+	simulationDir = "cmd/resilver-lab/simulation"
+	sysModule     = "golang.org/x/sys"
 )
 
 // interceptCall captures the import path and the function, which is NAME or TYPE.METHOD.
-var interceptCall = regexp.MustCompile(`intercept\("((?:[\w.]+/)*\w+)\.([\w.]+)"`)
+var interceptCall = regexp.MustCompile(`Intercept\("((?:[\w.]+/)*\w+)\.([\w.]+)"`)
 
 func main() {
 	if len(os.Args) != 2 {
@@ -121,11 +121,12 @@ func (o *overlay) addPatches() error {
 }
 
 func (o *overlay) addHooks() error {
-	names, err := filepath.Glob(filepath.Join(machineDir, "*.go"))
-	if err != nil || len(names) == 0 {
-		return fmt.Errorf("found no file in %s: run this command in the module's root", machineDir)
+	own, _ := filepath.Glob(simulationDir + "/*.go") // the patterns are valid
+	machine, _ := filepath.Glob(simulationDir + "/machine/*.go")
+	if len(machine) == 0 {
+		return fmt.Errorf("found no file in %s: run this command in the module's root", simulationDir)
 	}
-	for _, name := range names {
+	for _, name := range append(own, machine...) {
 		text, err := os.ReadFile(name)
 		if err != nil {
 			return err

@@ -145,12 +145,12 @@ func fieldsOf(structType ast.Node) *ast.FieldList {
 }
 
 // addHook renames a function, and adds one of its name that calls a variable. The variable holds the original until
-// machine.intercept changes it.
+// machine.Intercept changes it.
 func (p *patchedPackage) addHook(name string) error {
 	decl, _ := p.find(name)
 	function, found := decl.node.(*ast.FuncDecl)
 	if !found {
-		return fmt.Errorf("the machine intercepts %s.%s, which does not exist", p.importPath, name)
+		return fmt.Errorf("the simulation intercepts %s.%s, which does not exist", p.importPath, name)
 	}
 
 	var types []string

@@ -1,0 +1,124 @@
+//go:build simulation
+
+package simulation
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"resilver/cmd/resilver-lab/simulation/machine"
+	"resilver/watchdog/admin"
+	"resilver/watchdog/state"
+)
+
+// recoveryTimeout covers a few rebuilds in a row, and the ten minutes between two failovers.
+const recoveryTimeout = 15 * time.Minute
+
+// AwaitHealthy waits until the cluster is healthy and every status says so. It returns the primary.
+func (c *Cluster) AwaitHealthy() *Node {
+	c.Await("the cluster is healthy", recoveryTimeout, func() string {
+		if reason := c.whyNotHealthy(); reason != "" {
+			return reason
+		}
+		return c.whyNotProtected()
+	})
+	return c.Primary()
+}
+
+// whyNotHealthy returns "" if all replicas replicate from the primary, and every sidecar says that they are healthy.
+func (c *Cluster) whyNotHealthy() string {
+	primary := c.Primary()
+	for _, n := range c.Nodes {
+		st, up := n.Server()
+		switch {
+		case !up || !n.Mysqld.Running():
+			return "mysqld on " + n.Name + " is down"
+		case st.Offline:
+			return n.Name + " is offline"
+		case n == primary && (!st.Writable || st.Channel != nil):
+			return "the primary " + n.Name + " is read-only or has a source"
+		case n == primary:
+		case n.Source() != primary || !st.Channel.Connected || !st.Channel.ApplierRunning:
+			return n.Name + " does not replicate from the primary " + primary.Name
+		}
+	}
+	if len(c.clients.writes) > 0 && !c.clients.stopped && machine.Now().Sub(primary.lastCommitAt) > 2*time.Second {
+		return "clients cannot commit on " + primary.Name
+	}
+
+	for _, n := range c.Members {
+		switch {
+		case n.status == nil || machine.Now().Sub(n.statusAt) > 5*time.Second:
+			return "the sidecar on " + n.Name + " does not answer"
+		case n.status.Verdict.State != admin.ClusterHealthy && !awaitsOnlyAck(n.status):
+			return "the status on " + n.Name + " is: " + n.status.Verdict.Summary
+		case n.status.Lease != nil:
+			return n.status.Lease.Holder + " holds the rebuild lease"
+		}
+	}
+	return c.whyThreadsAreHeld()
+}
+
+// awaitsOnlyAck reports whether an operator only has to take note of a failover's data loss.
+func awaitsOnlyAck(status *admin.Status) bool {
+	acknowledged := *status
+	acknowledged.RecentFailovers = nil
+	return admin.VerdictOf(acknowledged).State == admin.ClusterHealthy
+}
+
+// whyThreadsAreHeld returns "" if no sidecar says that it holds a replication thread.
+func (c *Cluster) whyThreadsAreHeld() string {
+	for _, n := range c.Nodes {
+		if own := n.ownStatus(); own != nil && own.ThreadHolders != (state.ThreadHolders{}) {
+			return fmt.Sprintf("the sidecar on %s holds threads: %+v", n, own.ThreadHolders)
+		}
+	}
+	return ""
+}
+
+// whyNotProtected returns "" if automatic failover and managed semi-sync are in effect, as far as they are configured.
+func (c *Cluster) whyNotProtected() string {
+	status := c.Primary().status
+	switch {
+	case status == nil:
+		return "the primary's sidecar does not answer"
+	case c.Failover && status.FailoverSeconds == nil:
+		return "automatic failover is not active"
+	case c.isManaged() && !status.SemiSync.Is(admin.SemiSyncProtected):
+		return "writes are not protected"
+	}
+	return ""
+}
+
+// checkData stops the clients, and checks that all servers end with the same rows, among them the acknowledged ones.
+func (c *Cluster) checkData() {
+	c.clients.stopped = true
+	primary := c.Primary()
+	c.Sleep(time.Second)
+	c.Await("the replicas have the primary's rows", time.Minute, func() string {
+		for _, n := range c.Nodes {
+			if n.server == nil || primary.server == nil || !slices.Equal(n.server.Rows(), primary.server.Rows()) {
+				return n.Name + " differs from " + primary.Name
+			}
+		}
+		return ""
+	})
+	if c.Failed() {
+		return
+	}
+	primary.checkHasAcknowledgedWrites()
+	c.checkLossIsReported()
+}
+
+// checkLossIsReported checks that no acknowledged write is gone while the status denies it.
+func (c *Cluster) checkLossIsReported() {
+	primary := c.Primary()
+	lost := slices.IndexFunc(c.clients.writes, func(w write) bool { return !primary.server.HasRow(w.id) })
+	reported := slices.ContainsFunc(primary.status.RecentFailovers, func(f admin.RecentFailover) bool { return f.DataLoss != state.LossNone })
+	if lost >= 0 && !reported {
+		w := c.clients.writes[lost]
+		c.Failf("row %d, which %s acknowledged at %.3f, is lost because %s, but the status reports no loss",
+			w.id, w.on, w.at.Sub(c.trace.began).Seconds(), w.mayBeLost)
+	}
+}

@@ -1,0 +1,232 @@
+//go:build simulation
+
+package simulation
+
+import (
+	"strings"
+	"time"
+
+	"resilver/cmd/resilver-lab/simulation/machine"
+	"resilver/watchdog/mysql/mysqlsim"
+)
+
+// This file has the checks that look at the servers. They run after every statement that changes one, and at short
+// intervals.
+
+const (
+	watchInterval = 200 * time.Millisecond
+	// resumeGrace is how long a former primary may be writable after it has resumed; see docs/limits.md.
+	resumeGrace = 1500 * time.Millisecond
+	// maxRefusedLogins is how often docs/failover.md lets one sidecar fail to log in, unless something has changed.
+	maxRefusedLogins = 3
+)
+
+// serverHistory is what the checks remember of a node.
+type serverHistory struct {
+	wasWritable    bool
+	madeWritableAt time.Time
+	// When each of these last held. They show whether a status was true a moment ago.
+	writableAt, replicatingAt, semiSyncAt time.Time
+	// committingSince is the start of the current run of commits without a pause.
+	committingSince, lastCommitAt time.Time
+	// unfencedAt is when neither its sidecar nor its fence process last ran.
+	unfencedAt time.Time
+	// mayAcknowledgeLate is set while docs/semi-sync.md allows it to acknowledge the commits of a former primary.
+	mayAcknowledgeLate bool
+
+	beforeStatement mysqlsim.State // before the sidecar's current statement
+	sidecarStarts   int
+	refusals        map[*Node]int // refused logins of its sidecar, by server
+}
+
+// watch runs the periodic checks until the run ends.
+func (c *Cluster) watch() {
+	for _, n := range c.Members {
+		go n.watchStatus()
+	}
+	for range time.Tick(watchInterval) {
+		for _, n := range c.Nodes {
+			n.checkServer()
+		}
+	}
+}
+
+func (n *Node) serverStarted() {
+	n.c.trace.add(n.Name, "mysqld accepts connections")
+	n.intent.forgetRuntimeSettings()
+	n.wasWritable = false
+	n.mayAcknowledgeLate = true
+	n.c.somethingChanged()
+	n.checkServer()
+}
+
+func (n *Node) checkServer() {
+	st, up := n.Server()
+	now := machine.Now()
+	if n.Running() && !n.Sidecar.Running() && !n.Supervisor.Running() {
+		n.unfencedAt = now
+	}
+	if !up {
+		return
+	}
+
+	if st.Writable && !n.wasWritable {
+		n.madeWritableAt = now
+		n.intent = intent{}
+		n.checkHasAcknowledgedWrites()
+	}
+	n.wasWritable = st.Writable
+	if !n.Mysqld.Running() {
+		return
+	}
+
+	if st.Writable {
+		n.writableAt = now
+		n.checkIsOnlyWritable()
+	}
+	if st.SemiSyncSource {
+		n.semiSyncAt = now
+	}
+	if ch := st.Channel; ch != nil && ch.Connected && ch.ApplierRunning {
+		n.replicatingAt = now
+	}
+	if n.Source() == n.c.Primary() {
+		n.mayAcknowledgeLate = false
+	}
+	if st.Channel != nil {
+		n.checkIntent(st.Channel)
+		n.mayAcknowledgeLate = n.mayAcknowledgeLate || !n.Sidecar.Running() || !n.DataDisk.Works() || !st.Channel.ApplierRunning
+	}
+}
+
+// checkIsOnlyWritable is invariants 17 and 18: no two servers accept writes at once.
+func (n *Node) checkIsOnlyWritable() {
+	if primary := n.c.Primary(); n != primary && primary.wasWritable && primary.Mysqld.Running() && n.whyNotFenced() == "" {
+		n.c.Failf("%s is writable beside %s", n, primary)
+	}
+}
+
+// whyNotFenced returns the exception of docs/limits.md under which a former primary may be writable now, or "".
+func (n *Node) whyNotFenced() string {
+	now := machine.Now()
+	switch {
+	case now.Sub(n.ResumedAt()) < resumeGrace, now.Sub(n.Mysqld.ResumedAt()) < resumeGrace:
+		return "it has just resumed"
+	case now.Sub(n.unfencedAt) < resumeGrace:
+		return "neither its sidecar nor its fence process was running"
+	}
+	return ""
+}
+
+// acknowledged records the OK that a client has received.
+func (c *Cluster) acknowledged(n *Node, id int64) {
+	now := machine.Now()
+	w := write{id: id, on: n, at: now}
+	if now.Sub(n.lastCommitAt) > 2*time.Second {
+		n.committingSince = now
+	}
+	n.lastCommitAt = now
+
+	protected := c.isManaged() || now.Sub(n.semiSyncAt) <= watchInterval && n.hasSemiSyncOn()
+	if !protected && c.Failover {
+		w.mayBeLost = "replication was asynchronous"
+	}
+
+	// An OK may arrive after a switchover, if the new primary has the row.
+	if primary := c.Primary(); n != primary && primary.server != nil && !primary.server.HasRow(id) {
+		c.note("%s, which is no longer the primary, acknowledges row %d", n, id)
+		if w.mayBeLost == "" {
+			w.mayBeLost = c.whyMayAcknowledgeLate(n)
+		}
+		if w.mayBeLost == "" {
+			c.Failf("the former primary %s has acknowledged row %d, which the primary %s lacks", n, id, primary)
+		}
+	}
+	c.clients.writes = append(c.clients.writes, w)
+}
+
+func (n *Node) hasSemiSyncOn() bool {
+	st, _ := n.Server()
+	return st.SemiSyncSource
+}
+
+// whyMayAcknowledgeLate returns the exception of docs/semi-sync.md under which a former primary may complete a commit.
+func (c *Cluster) whyMayAcknowledgeLate(former *Node) string {
+	for _, n := range c.Nodes {
+		if n.Source() == former && n.mayAcknowledgeLate {
+			return n.Name + " was not repointed yet"
+		}
+	}
+	return ""
+}
+
+// excuseLoss marks the writes so far as covered by a documented exception.
+func (c *Cluster) excuseLoss(reason string) {
+	c.note("acknowledged writes may be lost from here: %s", reason)
+	for i := range c.clients.writes {
+		if w := &c.clients.writes[i]; w.mayBeLost == "" && machine.Now().Sub(w.at) < time.Minute {
+			w.mayBeLost = reason
+		}
+	}
+}
+
+// checkHasAcknowledgedWrites is invariants 17 and 18: a server that is made writable has every acknowledged write.
+func (n *Node) checkHasAcknowledgedWrites() {
+	for _, w := range n.c.clients.writes {
+		if w.mayBeLost == "" && !n.server.HasRow(w.id) {
+			n.c.Failf("%s is writable, but lacks row %d, which %s acknowledged at %.3f", n, w.id, w.on, w.at.Sub(n.c.trace.began).Seconds())
+			return
+		}
+	}
+}
+
+func (n *Node) beforeSidecarStatement() { n.beforeStatement, _ = n.Server() }
+
+// afterSidecarStatement checks that a sidecar which knows the new primary does not make its server acknowledge the
+// commits of a former one. That one may only be suspended, and is then writable for a moment when it resumes.
+func (n *Node) afterSidecarStatement() {
+	st, _ := n.Server()
+	before, source := n.beforeStatement.Channel, n.Source()
+	started := st.Channel != nil && st.Channel.ReceiverRunning && (before == nil || !before.ReceiverRunning)
+	if !started || !st.SemiSyncReplica || source == nil || source == n.c.Primary() {
+		return
+	}
+	if n.status != nil && n.status.Writes != nil && n.status.Writes.Node == n.c.Primary().Name && !source.wasPromotedLately() {
+		n.c.Failf("the sidecar on %s has started the I/O thread with semi-sync towards %s, although it knows that %s is the primary",
+			n, source, n.c.Primary())
+	}
+}
+
+// wasPromotedLately reports whether a role change may be making the node the primary, which is read-only until then.
+func (n *Node) wasPromotedLately() bool {
+	st, up := n.Server()
+	return up && n.Mysqld.Running() && !st.Writable
+}
+
+// refusedLogin checks that a sidecar does not lock the replication account by trying again and again.
+func (n *Node) refusedLogin(from *Node, err error) {
+	if from == nil {
+		return
+	}
+	n.c.trace.add(n.Name, "refuses a login of the sidecar on %s: %v", from, err)
+	if from.refusals == nil {
+		from.refusals = map[*Node]int{}
+	}
+	if from.refusals[n]++; from.refusals[n] > maxRefusedLogins {
+		n.c.Failf("%s has refused %d logins of the sidecar on %s, although nothing has changed", n, from.refusals[n], from)
+	}
+}
+
+// somethingChanged allows every sidecar to try a refused login again.
+func (c *Cluster) somethingChanged() {
+	for _, n := range c.Nodes {
+		clear(n.refusals)
+	}
+}
+
+// checkNoSecret is invariant 13.
+func (c *Cluster) checkNoSecret(where, text string) {
+	if strings.Contains(text, sidecarPassword) || strings.Contains(text, replicationPassword) {
+		c.Failf("a password is in %s", where)
+	}
+}

@@ -1,0 +1,40 @@
+//go:build simulation
+
+package simulation
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"resilver/cmd/resilver-lab/simulation/machine"
+)
+
+// Result is the outcome of one run.
+type Result struct {
+	Seed      uint64
+	Failure   string // the first failed check; "" if there is none
+	Simulated time.Duration
+	Writes    int    // the acknowledged ones
+	Turns     uint64 // how often a goroutine was scheduled
+	Trace     string
+}
+
+// Run starts a cluster, calls scenario, and then checks the data. If setup is nil, the seed chooses one.
+func Run(t *testing.T, seed uint64, setup *Setup, scenario func(*Cluster)) (result Result) {
+	t.Helper()
+	machine.Run(t, seed, func(m *machine.Machine) {
+		r := rand.New(rand.NewPCG(seed, 2))
+		if setup == nil {
+			setup = new(randomSetup(r))
+		}
+		c := newCluster(m, r, *setup)
+		for _, phase := range []func(){c.start, func() { scenario(c) }, c.checkData} {
+			if !c.Failed() {
+				phase()
+			}
+		}
+		result = Result{seed, c.failure, machine.Now().Sub(c.trace.began), len(c.clients.writes), m.Turns(), c.trace.String()}
+	})
+	return result
+}

@@ -1,0 +1,189 @@
+//go:build simulation
+
+package simulation
+
+import (
+	"slices"
+	"time"
+
+	"resilver/cmd/resilver-lab/simulation/machine"
+)
+
+// faultKind is something that can happen to a node for about the duration d.
+type faultKind struct {
+	inject      func(s *schedule, n *Node, d time.Duration)
+	needsServer bool
+	changesRole bool // it can lead to a switchover or failover; every run has such a kind
+}
+
+var faultKinds = []faultKind{
+	// Processes and hosts.
+	{changesRole: true, needsServer: true, inject: func(_ *schedule, n *Node, d time.Duration) { n.KillServer(d) }},
+	{changesRole: true, needsServer: true, inject: func(_ *schedule, n *Node, d time.Duration) { n.StopService(d) }},
+	{changesRole: true, needsServer: true, inject: func(_ *schedule, n *Node, d time.Duration) { n.Freeze("mysqld", n.Mysqld, d) }},
+	{changesRole: true, inject: func(_ *schedule, n *Node, d time.Duration) { n.PowerCycle(d) }},
+	{changesRole: true, inject: (*schedule).suspend},
+	{changesRole: true, inject: (*schedule).crashTogether},
+	{inject: func(_ *schedule, n *Node, d time.Duration) { n.KillSidecar(d) }},
+	{inject: func(_ *schedule, n *Node, d time.Duration) { n.StopSidecar(d) }},
+	{inject: func(_ *schedule, n *Node, d time.Duration) { n.Freeze("the sidecar", n.Sidecar, d) }},
+	{inject: func(_ *schedule, n *Node, d time.Duration) { n.Freeze("the fence process", n.Supervisor, d) }},
+
+	// The network.
+	{changesRole: true, inject: func(_ *schedule, n *Node, d time.Duration) { n.Isolate(d) }},
+	{inject: (*schedule).partition},
+	{inject: (*schedule).slowDown},
+
+	// Clocks and disks.
+	{inject: (*schedule).stepClock},
+	{inject: (*schedule).fillDisk},
+	{inject: (*schedule).hangDisk},
+
+	// Clients and operators.
+	{inject: (*schedule).idle},
+	{changesRole: true, needsServer: true, inject: (*schedule).switchOver},
+	{needsServer: true, inject: (*schedule).stopThread},
+	{needsServer: true, inject: (*schedule).takeBackupLock},
+	{needsServer: true, inject: (*schedule).lockReplicationAccount},
+	{needsServer: true, inject: (*schedule).runCommand},
+}
+
+func (s *schedule) suspend(n *Node, d time.Duration) {
+	if chance(s.rand, 0.5) {
+		s.note("%s is suspended for %s", n, d)
+		n.Suspend(d)
+	} else {
+		s.note("the hypervisor pauses %s for %s", n, d)
+		n.Pause(d)
+	}
+}
+
+// crashTogether is a cause that several servers have in common, such as a statement that crashes them.
+func (s *schedule) crashTogether(n *Node, d time.Duration) {
+	n.KillServer(d)
+	for _, other := range n.Others() {
+		if chance(s.rand, 0.5) {
+			other.KillServer(0)
+		}
+	}
+}
+
+// someOthers returns at least one other member.
+func (s *schedule) someOthers(n *Node) []*Node {
+	others := n.Others()
+	s.rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
+	return others[:pick(s.rand, 1, len(others), 1+s.rand.IntN(len(others)))]
+}
+
+func (s *schedule) partition(n *Node, d time.Duration) {
+	ports := pick(s.rand, nil, nil, []uint16{sqlPort}, []uint16{peerPort}, []uint16{gossipPort}, []uint16{gossipPort, peerPort})
+	n.Partition(s.someOthers(n), pick(s.rand, Both, Outgoing, Incoming), d, ports...)
+}
+
+func (s *schedule) slowDown(n *Node, d time.Duration) {
+	others, delay := s.someOthers(n), pick(s.rand, 50*time.Millisecond, 500*time.Millisecond, 4*time.Second)
+	s.note("packets from %s to %v take up to %s for %s", n, others, delay, d)
+	for _, other := range others {
+		s.m.Slow(n.Host, other.Host, delay, d)
+	}
+}
+
+// stepClock makes a host's clock wrong, until NTP sets it right.
+func (s *schedule) stepClock(n *Node, d time.Duration) {
+	offset := pick(s.rand, 3*time.Second, 40*time.Second, time.Hour, 3*24*time.Hour) * pick[time.Duration](s.rand, -1, 1)
+	s.note("the clock of %s is wrong by %s for %s", n, offset, d)
+	n.SetClockOffset(offset)
+	machine.After(d, func() {
+		s.note("the clock of %s is right again", n)
+		n.SetClockOffset(0)
+	})
+}
+
+// someDisks returns the disk of state_dir, that of the datadir, or both.
+func (s *schedule) someDisks(n *Node) (names string, disks []*machine.Disk) {
+	all := []*machine.Disk{n.StateDisk, n.DataDisk}
+	i := s.rand.IntN(3)
+	return []string{"state_dir", "the datadir", "state_dir and the datadir"}[i], [][]*machine.Disk{all[:1], all[1:], all}[i]
+}
+
+func (s *schedule) fillDisk(n *Node, d time.Duration) {
+	names, disks := s.someDisks(n)
+	s.note("on %s, the disk of %s is full for %s", n, names, d)
+	for _, disk := range disks {
+		disk.Fill(d)
+	}
+}
+
+func (s *schedule) hangDisk(n *Node, d time.Duration) {
+	names, disks := s.someDisks(n)
+	s.note("on %s, the disk of %s hangs for %s", n, names, d)
+	for _, disk := range disks {
+		disk.Hang(d)
+	}
+}
+
+func (s *schedule) idle(_ *Node, d time.Duration) {
+	s.note("the clients are idle for %s", d)
+	s.clients.idleUntil = machine.Now().Add(d)
+}
+
+func (s *schedule) switchOver(n *Node, _ time.Duration) {
+	args := []string{"switch"}
+	if target := pick(s.rand, s.Nodes...); target != s.Primary() {
+		args = append(args, target.Name)
+	}
+	s.operate(func() { _, _ = n.Resilver(args...) })
+}
+
+func (s *schedule) stopThread(n *Node, d time.Duration) {
+	thread := pick(s.rand, IOThread, SQLThread, SQLThread)
+	s.operate(func() {
+		n.StopThread(thread)
+		s.Sleep(d)
+		if chance(s.rand, 0.5) {
+			n.StartThread()
+		}
+	})
+}
+
+// takeBackupLock blocks a replica's SQL thread, as a dump does.
+func (s *schedule) takeBackupLock(n *Node, d time.Duration) {
+	if n != s.Primary() {
+		s.note("a dump locks %s for %s", n, min(d, operatorPatience))
+		s.operate(func() { _ = n.SQL("FLUSH TABLES WITH READ LOCK", "SELECT SLEEP("+seconds(d)+")") })
+	}
+}
+
+// lockReplicationAccount makes one server refuse the logins of replicas and sidecars, until the faults have ended.
+func (s *schedule) lockReplicationAccount(n *Node, _ time.Duration) {
+	alter := func(change string) error {
+		return n.changeLocally("ALTER USER '" + replicationAccount + "'@'%' ACCOUNT " + change)
+	}
+	s.note("an operator locks the replication account on %s", n)
+	s.operate(func() { _ = alter("LOCK") })
+	s.undo = append(s.undo, func() {
+		s.Await("an operator has unlocked the account", recoveryTimeout, func() string {
+			if err := alter("UNLOCK"); err != nil {
+				return err.Error()
+			}
+			return ""
+		})
+	})
+}
+
+var commands = [][]string{
+	{"restart", "--all"},
+	{"restart"},
+	{"rebuild"},
+	{"rejoin"},
+	{"cancel"},
+	{"drill"},
+	{"scan"},
+	{"doctor"},
+	{"pause", "--reason", "maintenance", "--for", "1m"},
+}
+
+func (s *schedule) runCommand(n *Node, _ time.Duration) {
+	args := slices.Clone(pick(s.rand, commands...))
+	s.operate(func() { _, _ = n.Resilver(args...) })
+}

@@ -1,0 +1,165 @@
+//go:build simulation
+
+package simulation
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+var (
+	seedFlag  = flag.Uint64("seed", 0, "the first seed; 0 chooses one")
+	runsFlag  = flag.Uint64("runs", 0, "how many seeds to run; 0 runs them for -for")
+	forFlag   = flag.Duration("for", time.Minute, "how long to start new runs")
+	keepGoing = flag.Bool("keep-going", false, "go on after a failure")
+	traceDir  = flag.String("traces", "", "the directory for the whole trace of each failed run, or of the only run")
+)
+
+const (
+	// childEnv holds the seed of a process that runs one schedule, and prints its Result.
+	childEnv = "RESILVER_SIMULATION_SEED"
+	// runTimeout is real time. A run that exceeds it loops without waiting for anything.
+	runTimeout = 3 * time.Minute
+	// shownLines is how much of a trace a failure prints.
+	shownLines = 120
+)
+
+// TestSchedules runs random schedules on all cores. Each has a process of its own, which makes it repeatable.
+func TestSchedules(t *testing.T) {
+	var seed uint64
+	if _, err := fmt.Sscan(os.Getenv(childEnv), &seed); err == nil {
+		if err := json.NewEncoder(os.Stdout).Encode(Run(t, seed, nil, runSchedule)); err != nil {
+			t.Fatal(err)
+		}
+		return
+	}
+
+	first := *seedFlag
+	if first == 0 {
+		first = 1 + rand.Uint64N(1e9)
+	}
+	began := time.Now()
+	var mu sync.Mutex
+	var total Result
+	var runs, failures uint64
+	next := func() (seed uint64, more bool) {
+		mu.Lock()
+		defer mu.Unlock()
+		done := runs == *runsFlag
+		if *runsFlag == 0 {
+			done = time.Since(began) > *forFlag
+		}
+		if done || failures > 0 && !*keepGoing {
+			return 0, false
+		}
+		runs++
+		return first + runs - 1, true
+	}
+
+	var workers sync.WaitGroup
+	for range runtime.NumCPU() {
+		workers.Go(func() {
+			for seed, more := next(); more; seed, more = next() {
+				result := runInChild(seed)
+				mu.Lock()
+				total.Simulated += result.Simulated
+				total.Writes += result.Writes
+				if report(t, result) {
+					failures++
+				}
+				mu.Unlock()
+			}
+		})
+	}
+	workers.Wait()
+	t.Logf("simulated %s in %s: %d runs from seed %d, %d failed, %d acknowledged writes",
+		total.Simulated.Round(time.Second), time.Since(began).Round(time.Second), runs, first, failures, total.Writes)
+}
+
+func TestSameSeedGivesSameRun(t *testing.T) {
+	for seed := range uint64(3) {
+		if first, again := runInChild(seed+1), runInChild(seed+1); first != again {
+			t.Errorf("seed %d took %d turns and then %d. The traces differ at:\n%s", seed+1, first.Turns, again.Turns,
+				firstDifference(first.Trace, again.Trace))
+		}
+	}
+}
+
+func firstDifference(a, b string) string {
+	linesA, linesB := strings.Split(a, "\n"), strings.Split(b, "\n")
+	for i := range min(len(linesA), len(linesB)) {
+		if linesA[i] != linesB[i] {
+			return linesA[i] + "\n" + linesB[i]
+		}
+	}
+	return "no line"
+}
+
+// runInChild runs one schedule in a new process. If that panics or hangs, its output is the trace.
+func runInChild(seed uint64) (result Result) {
+	args := []string{"-test.run=^TestSchedules$", "-test.timeout=" + runTimeout.String()}
+	if dir := flag.Lookup("test.gocoverdir").Value.String(); dir != "" {
+		args = append(args, "-test.gocoverdir="+dir)
+	}
+	child := exec.CommandContext(context.Background(), os.Args[0], args...)
+	child.Env = append(os.Environ(), fmt.Sprint(childEnv, "=", seed), "GOMAXPROCS=1", "GOGC=400", "TZ=UTC")
+	output, err := child.CombinedOutput()
+	if err == nil {
+		err = json.NewDecoder(bytes.NewReader(output)).Decode(&result)
+	}
+	if err != nil {
+		lines := strings.SplitAfter(string(output), "\n")
+		return Result{Seed: seed, Failure: fmt.Sprintf("%v: %s", err, lines[0]), Trace: strings.Join(lines[:min(len(lines), 5000)], "")}
+	}
+	return result
+}
+
+// report fails the test if the run has failed, and returns whether it has.
+func report(t *testing.T, result Result) bool {
+	t.Helper()
+	where := ""
+	if *traceDir != "" && (result.Failure != "" || *runsFlag == 1) {
+		path := filepath.Join(*traceDir, fmt.Sprint(result.Seed, ".txt"))
+		if err := os.MkdirAll(*traceDir, 0o755); err != nil {
+			t.Error(err)
+		}
+		if err := os.WriteFile(path, []byte(result.Trace), 0o644); err != nil {
+			t.Error(err)
+		}
+		where = "; the whole trace is in " + path
+	}
+
+	switch {
+	case result.Failure == "":
+		return false
+	case *keepGoing:
+		t.Errorf("seed %d: %s", result.Seed, result.Failure)
+	default:
+		t.Errorf("seed %d: %s\n%s\nrepeat it with `make simulate SEED=%[1]d`%[4]s", result.Seed, result.Failure, summarize(result.Trace), where)
+	}
+	return true
+}
+
+// summarize returns the faults of a trace, and its last lines up to the failure in full.
+func summarize(trace string) string {
+	lines := strings.SplitAfter(trace, "\n")
+	var summary strings.Builder
+	for i, line := range lines {
+		if i >= len(lines)-shownLines || strings.Contains(line, " *** ") {
+			summary.WriteString(line)
+		}
+	}
+	return summary.String()
+}

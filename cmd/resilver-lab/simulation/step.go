@@ -1,0 +1,41 @@
+//go:build simulation
+
+package simulation
+
+import (
+	"path/filepath"
+	"strings"
+	"time"
+
+	"resilver/cmd/resilver-lab/simulation/machine"
+)
+
+// Step is a moment at which a sidecar changes something: it sends a statement or has its result, replaces or removes a
+// file, writes to its log, or reaches a failpoint.
+type Step struct {
+	Node *Node
+	// Name is the same for all steps of a kind, such as "sends STOP REPLICA IO_THREAD".
+	Name string
+	// CanFail is true for a statement. If OnStep then sets Err, the statement fails with it, or its reply is lost.
+	CanFail bool
+	Err     error
+}
+
+// step lets the test inject faults. If they stop the calling process, it goes no further.
+func (c *Cluster) step(s *Step) {
+	if c.OnStep != nil {
+		machine.Outside(func() { c.OnStep(s) })
+		machine.Yield()
+	}
+}
+
+func (c *Cluster) beforeWrite(p *machine.Process, operation, path string) {
+	if n := c.nodeOf(p); n != nil && p == n.Sidecar && operation != "syncs" {
+		c.step(&Step{Node: n, Name: operation + " " + strings.Trim(filepath.Base(path), "0123456789")})
+	}
+}
+
+// between returns a random duration.
+func (c *Cluster) between(least, most time.Duration) time.Duration {
+	return least + time.Duration(c.rand.Int64N(int64(most-least)+1))
+}
