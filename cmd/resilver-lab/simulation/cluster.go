@@ -64,10 +64,8 @@ func newCluster(m *machine.Machine, r *rand.Rand, setup Setup) *Cluster {
 
 // start installs the cluster. It returns when that is healthy and clients write to it, or a check has failed.
 func (c *Cluster) start() {
-	c.issueCertificates()
-	time.Sleep(certificateAge)
-	c.trace.began = machine.Now()
 	c.note("%s", c.Setup)
+	c.issueCertificates()
 
 	for _, n := range c.Members {
 		n.writeFiles()
@@ -92,6 +90,9 @@ func (c *Cluster) caDir() string { return filepath.Join(c.m.Dir, "ca") }
 
 func (c *Cluster) issueCertificates() {
 	first := c.Members[0]
+	first.SetClockOffset(-certificateAge)
+	defer first.SetClockOffset(0)
+
 	c.must(first.run("certs", "init", "--cluster", clusterName, "--dir", c.caDir()))
 	for _, n := range c.Members {
 		c.must(first.run("certs", "issue", "--cluster", clusterName, "--dir", c.caDir(), "--node", n.Name,
