@@ -56,13 +56,18 @@ func (n *Node) fetchStatus(ctx context.Context) (*admin.Status, error) {
 
 func (n *Node) checkStatus(status *admin.Status) {
 	n.c.leases.check(n, status)
-	// A sidecar that was frozen has not heard the news yet, and after a suspension cannot know how old its own are.
-	if machine.Now().Sub(n.Sidecar.ResumedAt()) < statusLag {
+	if n.hasJustResumed() {
 		return
 	}
 	if untruth := n.c.findUntruth(status); untruth != "" {
 		n.c.Failf("the status on %s says that %s", n, untruth)
 	}
+}
+
+// hasJustResumed reports whether the sidecar was frozen a moment ago. It then has not heard the news yet, and may still
+// send a report that it has made before.
+func (n *Node) hasJustResumed() bool {
+	return n.Sidecar.Running() && machine.Now().Sub(n.Sidecar.ResumedAt()) < statusLag
 }
 
 func (c *Cluster) findUntruth(status *admin.Status) string {
@@ -71,7 +76,7 @@ func (c *Cluster) findUntruth(status *admin.Status) string {
 	for _, shown := range status.Nodes {
 		n := c.Node(shown.Name)
 		switch {
-		case shown.Health != state.HealthHealthy:
+		case shown.Health != state.HealthHealthy, n.hasJustResumed():
 		case shown.Role == state.RolePrimary && isOld(n.writableAt):
 			return fmt.Sprintf("%s is a healthy primary, but it is not writable", n)
 		case shown.Role == state.RoleReplica && isOld(n.replicatingAt):
@@ -83,7 +88,7 @@ func (c *Cluster) findUntruth(status *admin.Status) string {
 	if writes == nil {
 		return ""
 	}
-	if n := c.Node(writes.Node); n != nil && !writes.Blocked {
+	if n := c.Node(writes.Node); n != nil && !writes.Blocked && !n.hasJustResumed() {
 		switch {
 		case isOld(n.writableAt):
 			return fmt.Sprintf("%s takes writes, but it is not writable", n)

@@ -144,6 +144,9 @@ func (n *Node) options() []string {
 		"sync_binlog=1",
 		"read_only=ON",
 	}
+	if c.Engine == mysqlsim.MariaDB {
+		lines = append(lines, "log_bin=binlog", "log_slave_updates=ON", "binlog_format=ROW", "gtid_strict_mode=ON")
+	}
 	if c.SemiSync == OptionFiles {
 		if c.Engine == mysqlsim.MySQL {
 			lines = append(lines, "plugin_load_add=semisync_source.so", "plugin_load_add=semisync_replica.so")

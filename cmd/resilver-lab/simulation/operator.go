@@ -120,9 +120,11 @@ func (n *Node) applySettings(settings ReplicaSettings) error {
 			"CHANGE REPLICATION FILTER REPLICATE_IGNORE_TABLE = (shop.ignored) FOR CHANNEL ''",
 			"SET GLOBAL replicate_ignore_table = 'shop.ignored'"))
 	}
-	err := n.SQL(append(statements, c.Say("START REPLICA"))...)
+	if err := n.SQL(statements...); err != nil {
+		return err
+	}
 	n.intent.ReplicaSettings = settings
-	return err
+	return n.SQL(c.Say("START REPLICA"))
 }
 
 // changeLocally runs a statement on this server only, and leaves no GTID. It lifts super_read_only for that, but not

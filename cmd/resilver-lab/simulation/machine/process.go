@@ -128,7 +128,9 @@ func (p *Process) exit(status int) {
 
 	Outside(func() {
 		for _, descriptor := range slices.Sorted(maps.Keys(p.sockets)) {
-			_ = p.sockets[descriptor].Close()
+			if s := p.sockets[descriptor]; s != nil { // a listener closes its backlog
+				_ = s.Close()
+			}
 		}
 		p.closeFiles()
 	})
