@@ -19,6 +19,8 @@ const (
 	resumeGrace = 1500 * time.Millisecond
 	// maxRefusedLogins is how often docs/failover.md lets one sidecar fail to log in, unless something has changed.
 	maxRefusedLogins = 3
+	// maxStatementsAtOnce is far above what any procedure sends.
+	maxStatementsAtOnce = 2000
 )
 
 // serverHistory is what the checks remember of a node.
@@ -33,6 +35,9 @@ type serverHistory struct {
 	unfencedAt time.Time
 	// mayAcknowledgeLate is set while docs/semi-sync.md allows it to acknowledge the commits of a former primary.
 	mayAcknowledgeLate bool
+
+	lastStatementAt  time.Time
+	statementsAtOnce int
 
 	beforeStatement mysqlsim.State // before the sidecar's current statement
 	sidecarStarts   int
@@ -228,5 +233,16 @@ func (c *Cluster) somethingChanged() {
 func (c *Cluster) checkNoSecret(where, text string) {
 	if strings.Contains(text, sidecarPassword) || strings.Contains(text, replicationPassword) {
 		c.Failf("a password is in %s", where)
+	}
+}
+
+// checkNoBusyLoop fails if a server gets statements without a pause. They take no time here, so the run would never end.
+func (n *Node) checkNoBusyLoop(s mysqlsim.Statement) {
+	if now := machine.Now(); !now.Equal(n.lastStatementAt) {
+		n.lastStatementAt, n.statementsAtOnce = now, 0
+	}
+	if n.statementsAtOnce++; n.statementsAtOnce > maxStatementsAtOnce {
+		n.c.Failf("%s gets statements in a loop without a pause, such as: %s", n, oneLine(s.Text))
+		time.Sleep(time.Second)
 	}
 }

@@ -78,6 +78,7 @@ func (n *Node) hooks() mysqlsim.Hooks {
 	c := n.c
 	return mysqlsim.Hooks{
 		Before: func(s mysqlsim.Statement) error {
+			n.checkNoBusyLoop(s)
 			if s.User != sidecarAccount || !s.Changes {
 				return nil
 			}

@@ -31,7 +31,7 @@ const (
 	// childEnv holds the seed of a process that runs one schedule, and prints its Result.
 	childEnv = "RESILVER_SIMULATION_SEED"
 	// runTimeout is real time. A run that exceeds it loops without waiting for anything.
-	runTimeout = 3 * time.Minute
+	runTimeout = time.Minute
 	// shownLines is how much of a trace a failure prints.
 	shownLines = 120
 )

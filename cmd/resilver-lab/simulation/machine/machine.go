@@ -50,6 +50,7 @@ func Run(t *testing.T, seed uint64, test func(*Machine)) {
 	defer os.RemoveAll(dir)
 
 	runtime.GOMAXPROCS(1)
+	runtime.MemProfileRate = 0 // the profiler draws random numbers
 	cryptotest.SetGlobalRandom(t, seed)
 	defer func() {
 		// The goroutines of killed processes never end.
