@@ -191,6 +191,19 @@ integration: series crash ## run all tests without a build tag, on real servers 
 crash: ## inject a fault at every point of a simulated rebuild, about 2 minutes; RESILVER_SEED=7 sets the seed
 	@RESILVER_CRASH=$(CURDIR)/.lab/crash.json RESILVER_REVISION=$(VERSION) CGO_ENABLED=0 .ci/gotest crash -trimpath ./healing/rebuild/crash
 
+# The simulation needs a patched standard library. go vet cannot check it with that, so make lint does without.
+simulation = -trimpath -vet=off -tags simulation -overlay $$(go run ./cmd/resilver-lab/simulation/overlay .lab/overlay) -timeout 0
+simulation_args = -args -traces $(CURDIR)/.lab/traces $(if $(SEED),-seed $(SEED))
+
+.PHONY: simulate
+simulate: ## run whole sidecars on a simulated machine under random faults, for FOR=3m; SEED=7 RUNS=1 repeats a run
+	@SHOW=' simulated ' CGO_ENABLED=0 .ci/gotest simulate $(simulation) -run '^TestSchedules$$' ./cmd/resilver-lab/simulation \
+		$(simulation_args) -for $(or $(FOR),3m) -runs $(or $(RUNS),0)
+
+.PHONY: scenarios
+scenarios: ## run the scripted scenarios of the simulation; CASES=Arbiter selects some
+	@CGO_ENABLED=0 .ci/gotest scenarios $(simulation) -run '$(CASES)' -skip '^TestSchedules$$' ./cmd/resilver-lab/simulation/... $(simulation_args)
+
 .PHONY: debootstrap
 debootstrap:
 	$(call need,command -v debootstrap,debootstrap,the systemd tests build their own images)
@@ -342,8 +355,8 @@ lint: ## check format, go vet and the linters of .golangci.yml
 	@files=$$(git ls-files -co --exclude-standard '*.go' | xargs gofmt -l); \
 		if [ -n "$$files" ]; then echo "gofmt would change:"; echo "$$files"; exit 1; fi
 	go vet ./...
-	go vet -tags proof ./...
-	$(LINT) run --allow-parallel-runners --build-tags proof,record,mysql80,proxysql ./...
+	go vet -tags proof,simulation ./...
+	$(LINT) run --allow-parallel-runners --build-tags proof,simulation,record,mysql80,proxysql ./...
 
 .PHONY: screenshots
 screenshots: clients cc lab ## retake the manual's screenshots of the status page

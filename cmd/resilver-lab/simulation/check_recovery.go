@@ -26,6 +26,21 @@ func (c *Cluster) AwaitHealthy() *Node {
 	return c.Primary()
 }
 
+// AwaitNewPrimary waits until clients commit on another server than former, and returns its node.
+func (c *Cluster) AwaitNewPrimary(former *Node, timeout time.Duration) *Node {
+	began := machine.Now()
+	c.Await("clients commit on a new primary", timeout, func() string {
+		if primary := c.Primary(); primary == former || primary.lastCommitAt.Before(began) {
+			return "they do not"
+		}
+		return ""
+	})
+	return c.Primary()
+}
+
+// SkipDataCheck lets a scenario end while the servers differ.
+func (c *Cluster) SkipDataCheck() { c.skipsDataCheck = true }
+
 // whyNotHealthy returns "" if all replicas replicate from the primary, and every sidecar says that they are healthy.
 func (c *Cluster) whyNotHealthy() string {
 	primary := c.Primary()
@@ -51,7 +66,7 @@ func (c *Cluster) whyNotHealthy() string {
 		switch {
 		case n.status == nil || machine.Now().Sub(n.statusAt) > 5*time.Second:
 			return "the sidecar on " + n.Name + " does not answer"
-		case n.status.Verdict.State != admin.ClusterHealthy && !awaitsOnlyAck(n.status):
+		case !c.saysHealthy(*n.status):
 			return "the status on " + n.Name + " is: " + n.status.Verdict.Summary
 		case n.status.Lease != nil:
 			return n.status.Lease.Holder + " holds the rebuild lease"
@@ -60,11 +75,13 @@ func (c *Cluster) whyNotHealthy() string {
 	return c.whyThreadsAreHeld()
 }
 
-// awaitsOnlyAck reports whether an operator only has to take note of a failover's data loss.
-func awaitsOnlyAck(status *admin.Status) bool {
-	acknowledged := *status
-	acknowledged.RecentFailovers = nil
-	return admin.VerdictOf(acknowledged).State == admin.ClusterHealthy
+// saysHealthy reports whether a status has no complaint, apart from those that no recovery can end.
+func (c *Cluster) saysHealthy(status admin.Status) bool {
+	status.RecentFailovers = nil // an operator has to take note of a loss
+	if mustAcknowledge := c.SemiSync == Strict || c.SemiSync == OptionFiles; mustAcknowledge && c.Servers-len(c.Replicas) < 3 {
+		status.Failover = nil // no replica would be left to acknowledge
+	}
+	return admin.VerdictOf(status).State == admin.ClusterHealthy
 }
 
 // whyThreadsAreHeld returns "" if no sidecar says that it holds a replication thread.

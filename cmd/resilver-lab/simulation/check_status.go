@@ -59,6 +59,7 @@ func (n *Node) checkStatus(status *admin.Status) {
 	if n.hasJustResumed() {
 		return
 	}
+	n.checkNoWrites(status)
 	if untruth := n.c.findUntruth(status); untruth != "" {
 		n.c.Failf("the status on %s says that %s", n, untruth)
 	}
@@ -84,7 +85,7 @@ func (c *Cluster) findUntruth(status *admin.Status) string {
 		}
 	}
 
-	writes, primary := status.Writes, c.Primary()
+	writes := status.Writes
 	if writes == nil {
 		return ""
 	}
@@ -96,11 +97,20 @@ func (c *Cluster) findUntruth(status *admin.Status) string {
 			return fmt.Sprintf("writes are protected, but %s does not use semi-sync", n)
 		}
 	}
-	commits := machine.Now().Sub(primary.lastCommitAt) < time.Second && isOld(primary.committingSince)
-	if status.Verdict.State == admin.ClusterNoWrites && status.Quorum && !writes.Isolated && commits {
-		return fmt.Sprintf("there are no writes, but clients commit on %s", primary)
-	}
 	return ""
+}
+
+// checkNoWrites fails if the status denies writes in the middle of a long run of commits.
+func (n *Node) checkNoWrites(status *admin.Status) {
+	primary, asked := n.c.Primary(), machine.Now()
+	if status.Verdict.State != admin.ClusterNoWrites || !status.Quorum || status.Writes.Isolated {
+		return
+	}
+	machine.After(2*time.Second, func() {
+		if primary.lastCommitAt.After(asked.Add(time.Second)) && asked.Sub(primary.committingSince) > statusLag {
+			n.c.Failf("the status on %s has said %q, but clients commit on %s", n, status.Verdict.Summary, primary)
+		}
+	})
 }
 
 // showsStopWithoutHold reports whether the node's status shows a stopped thread that is not resilver's.

@@ -42,6 +42,8 @@ type Cluster struct {
 	trace   trace
 	failure string // the first failed check
 
+	skipsDataCheck bool
+
 	clients clients
 	leases  leaseHistory
 }
@@ -182,6 +184,7 @@ func (c *Cluster) Failf(format string, args ...any) {
 		c.failure = fmt.Sprintf(format, args...)
 		c.trace.add("FAILURE", "%s", c.failure)
 		c.traceState()
+		c.trace.ended = true
 	}
 }
 

@@ -29,10 +29,11 @@ func Run(t *testing.T, seed uint64, setup *Setup, scenario func(*Cluster)) (resu
 			setup = new(randomSetup(r))
 		}
 		c := newCluster(m, r, *setup)
-		for _, phase := range []func(){c.start, func() { scenario(c) }, c.checkData} {
-			if !c.Failed() {
-				phase()
-			}
+		if c.start(); !c.Failed() {
+			scenario(c)
+		}
+		if !c.Failed() && !c.skipsDataCheck {
+			c.checkData()
 		}
 		result = Result{seed, c.failure, machine.Now().Sub(c.trace.began), len(c.clients.writes), m.Turns(), c.trace.String()}
 	})

@@ -91,6 +91,9 @@ func (s *schedule) slowDown(n *Node, d time.Duration) {
 // stepClock makes a host's clock wrong, until NTP sets it right.
 func (s *schedule) stepClock(n *Node, d time.Duration) {
 	offset := pick(s.rand, 3*time.Second, 40*time.Second, time.Hour, 3*24*time.Hour) * pick[time.Duration](s.rand, -1, 1)
+	if s.Replicas[s.Nodes[len(s.Nodes)-1].Name].Delay > 0 {
+		offset = max(-time.Minute, min(offset, time.Minute)) // the servers would add it to the delay
+	}
 	s.note("the clock of %s is wrong by %s for %s", n, offset, d)
 	n.SetClockOffset(offset)
 	machine.After(d, func() {
@@ -168,6 +171,10 @@ func (s *schedule) lockReplicationAccount(n *Node, _ time.Duration) {
 			}
 			return ""
 		})
+		s.somethingChanged()
+		for _, other := range s.Nodes { // as docs/failover.md says
+			_, _ = other.Resilver("doctor")
+		}
 	})
 }
 

@@ -4,14 +4,11 @@ package simulation
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"runtime"
 	"strings"
 	"sync"
@@ -24,22 +21,11 @@ var (
 	runsFlag  = flag.Uint64("runs", 0, "how many seeds to run; 0 runs them for -for")
 	forFlag   = flag.Duration("for", time.Minute, "how long to start new runs")
 	keepGoing = flag.Bool("keep-going", false, "go on after a failure")
-	traceDir  = flag.String("traces", "", "the directory for the whole trace of each failed run, or of the only run")
-)
-
-const (
-	// childEnv holds the seed of a process that runs one schedule, and prints its Result.
-	childEnv = "RESILVER_SIMULATION_SEED"
-	// runTimeout is real time. A run that exceeds it loops without waiting for anything.
-	runTimeout = time.Minute
-	// shownLines is how much of a trace a failure prints.
-	shownLines = 120
 )
 
 // TestSchedules runs random schedules on all cores. Each has a process of its own, which makes it repeatable.
 func TestSchedules(t *testing.T) {
-	var seed uint64
-	if _, err := fmt.Sscan(os.Getenv(childEnv), &seed); err == nil {
+	if seed, isChild := childSeed(); isChild {
 		if err := json.NewEncoder(os.Stdout).Encode(Run(t, seed, nil, runSchedule)); err != nil {
 			t.Fatal(err)
 		}
@@ -109,13 +95,7 @@ func firstDifference(a, b string) string {
 
 // runInChild runs one schedule in a new process. If that panics or hangs, its output is the trace.
 func runInChild(seed uint64) (result Result) {
-	args := []string{"-test.run=^TestSchedules$", "-test.timeout=" + runTimeout.String()}
-	if dir := flag.Lookup("test.gocoverdir").Value.String(); dir != "" {
-		args = append(args, "-test.gocoverdir="+dir)
-	}
-	child := exec.CommandContext(context.Background(), os.Args[0], args...)
-	child.Env = append(os.Environ(), fmt.Sprint(childEnv, "=", seed), "GOMAXPROCS=1", "GOGC=400", "TZ=UTC")
-	output, err := child.CombinedOutput()
+	output, err := runChild("TestSchedules", seed)
 	if err == nil {
 		err = json.NewDecoder(bytes.NewReader(output)).Decode(&result)
 	}
@@ -130,15 +110,8 @@ func runInChild(seed uint64) (result Result) {
 func report(t *testing.T, result Result) bool {
 	t.Helper()
 	where := ""
-	if *traceDir != "" && (result.Failure != "" || *runsFlag == 1) {
-		path := filepath.Join(*traceDir, fmt.Sprint(result.Seed, ".txt"))
-		if err := os.MkdirAll(*traceDir, 0o755); err != nil {
-			t.Error(err)
-		}
-		if err := os.WriteFile(path, []byte(result.Trace), 0o644); err != nil {
-			t.Error(err)
-		}
-		where = "; the whole trace is in " + path
+	if result.Failure != "" || *runsFlag == 1 {
+		where = saveTrace(t, fmt.Sprint(result.Seed), result.Trace)
 	}
 
 	switch {
@@ -147,19 +120,7 @@ func report(t *testing.T, result Result) bool {
 	case *keepGoing:
 		t.Errorf("seed %d: %s", result.Seed, result.Failure)
 	default:
-		t.Errorf("seed %d: %s\n%s\nrepeat it with `make simulate SEED=%[1]d`%[4]s", result.Seed, result.Failure, summarize(result.Trace), where)
+		t.Errorf("seed %d: %s\n%srepeat it with `make simulate SEED=%[1]d RUNS=1`%[4]s", result.Seed, result.Failure, summarize(result.Trace), where)
 	}
 	return true
-}
-
-// summarize returns the faults of a trace, and its last lines up to the failure in full.
-func summarize(trace string) string {
-	lines := strings.SplitAfter(trace, "\n")
-	var summary strings.Builder
-	for i, line := range lines {
-		if i >= len(lines)-shownLines || strings.Contains(line, " *** ") {
-			summary.WriteString(line)
-		}
-	}
-	return summary.String()
 }

@@ -19,12 +19,13 @@ type trace struct {
 	dir   string // the machine's directory, whose random name is left out
 	lines []string
 	last  string // the last line without its time
+	ended bool
 }
 
 // add appends a line, unless it only repeats the last one.
 func (t *trace) add(who, format string, args ...any) {
 	text := fmt.Sprintf("%-8s %s", who, strings.ReplaceAll(fmt.Sprintf(format, args...), t.dir, ""))
-	if text != t.last {
+	if text != t.last && !t.ended {
 		t.last = text
 		t.lines = append(t.lines, fmt.Sprintf("%9.3f %s", machine.Now().Sub(t.began).Seconds(), text))
 	}

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"net/netip"
 	"os"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"testing"
@@ -43,8 +44,9 @@ type Program func(ctx context.Context, args []string, stdout, stderr io.Writer) 
 // process, because the standard library fills some caches once.
 func Run(t *testing.T, seed uint64, test func(*Machine)) {
 	t.Helper()
-	dir, err := os.MkdirTemp(memoryDir(), "sim")
-	if err != nil {
+	// The name always has the same length, because it appears in messages.
+	dir := filepath.Join(memoryDir(), fmt.Sprintf("sim%08x", rand.Uint32()))
+	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
@@ -77,12 +79,12 @@ func Run(t *testing.T, seed uint64, test func(*Machine)) {
 	})
 }
 
-// memoryDir returns a directory in memory, or "" for the default one. Its short name also suits socket paths.
+// memoryDir returns a directory in memory, or else the temporary directory. Its short name also suits socket paths.
 func memoryDir() string {
 	if info, err := os.Stat("/dev/shm"); err == nil && info.IsDir() {
 		return "/dev/shm"
 	}
-	return ""
+	return os.TempDir()
 }
 
 // Turns returns how often a goroutine has been scheduled. Two runs that are the same have the same number.
