@@ -202,7 +202,8 @@ simulate: ## run whole sidecars on a simulated machine under random faults, for 
 
 .PHONY: scenarios
 scenarios: ## run the scripted scenarios of the simulation; CASES=Arbiter selects some
-	@CGO_ENABLED=0 .ci/gotest scenarios $(simulation) -run '$(CASES)' -skip '^TestSchedules$$' ./cmd/resilver-lab/simulation/... $(simulation_args)
+	@CGO_ENABLED=0 .ci/gotest scenarios $(simulation) -run '$(CASES)' -skip '^TestSchedules$$' ./cmd/resilver-lab/simulation $(simulation_args)
+	@$(if $(CASES),,CGO_ENABLED=0 .ci/gotest machine $(simulation) ./cmd/resilver-lab/simulation/machine)
 
 .PHONY: debootstrap
 debootstrap:

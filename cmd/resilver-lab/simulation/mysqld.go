@@ -79,7 +79,7 @@ func (n *Node) hooks() mysqlsim.Hooks {
 	return mysqlsim.Hooks{
 		Before: func(s mysqlsim.Statement) error {
 			n.checkNoBusyLoop(s)
-			if s.User != sidecarAccount || !s.Changes {
+			if s.User != sidecarAccount || !changesServer(s) {
 				return nil
 			}
 			time.Sleep(c.between(0, 3*time.Millisecond))
@@ -92,7 +92,7 @@ func (n *Node) hooks() mysqlsim.Hooks {
 			return step.Err
 		},
 		After: func(s mysqlsim.Statement, err error) error {
-			if !s.Changes || s.User == clientAccount {
+			if !changesServer(s) || s.User == clientAccount {
 				return nil
 			}
 			n.traceStatement(s, err)
@@ -116,6 +116,11 @@ func (n *Node) hooks() mysqlsim.Hooks {
 		Unknown: func(text string, err error) { c.Failf("the simulated mysqld does not know %q: %v", text, err) },
 		Log:     func(message string) { c.trace.add(n.Name, "mysqld: %s", message) },
 	}
+}
+
+// changesServer is false also for the statements with which the sidecar only looks for a lock.
+func changesServer(s mysqlsim.Statement) bool {
+	return s.Changes && !strings.Contains(s.Text, "mysql.event")
 }
 
 func (n *Node) traceStatement(s mysqlsim.Statement, err error) {

@@ -168,8 +168,11 @@ func (n *Node) exec(prefix string, args ...string) *machine.Process {
 // logged traces a line of a service's log. A line of the sidecar is also a step.
 func (n *Node) logged(prefix, line string) {
 	message, shown := splitLogLine(line)
-	n.c.trace.add(n.Name, "%s%s", prefix, shown)
 	n.c.checkNoSecret("the log of "+n.Name, line)
+	if isChatter(message, line) {
+		return
+	}
+	n.c.trace.add(n.Name, "%s%s", prefix, shown)
 	if machine.Current() == n.Sidecar {
 		n.c.step(&Step{Node: n, Name: "logs " + message})
 	}

@@ -75,3 +75,8 @@ func oneLine(statement string) string {
 	}
 	return line
 }
+
+// isChatter reports whether a log line only shows the inner workings of the libraries for Raft and gossip.
+func isChatter(message, line string) bool {
+	return message == "memberlist" || strings.Contains(line, " from=raft")
+}

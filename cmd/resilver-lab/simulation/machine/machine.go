@@ -4,6 +4,7 @@ package machine
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -45,8 +46,8 @@ type Program func(ctx context.Context, args []string, stdout, stderr io.Writer) 
 func Run(t *testing.T, seed uint64, test func(*Machine)) {
 	t.Helper()
 	// The name always has the same length, because it appears in messages.
-	dir := filepath.Join(memoryDir(), fmt.Sprintf("sim%08x", rand.Uint32()))
-	if err := os.Mkdir(dir, 0o700); err != nil {
+	dir := filepath.Join(memoryDir(), fmt.Sprintf("sim%07d", os.Getpid()))
+	if err := errors.Join(os.RemoveAll(dir), os.Mkdir(dir, 0o700)); err != nil {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(dir)
