@@ -118,9 +118,9 @@ func (n *Node) hooks() mysqlsim.Hooks {
 	}
 }
 
-// changesServer is false also for the statements with which the sidecar only looks for a lock.
+// changesServer is false also for the statements with which the sidecar only looks for locks.
 func changesServer(s mysqlsim.Statement) bool {
-	return s.Changes && !strings.Contains(s.Text, "mysql.event")
+	return s.Changes && !strings.Contains(s.Text, "mysql.event") && s.Text != "XA RECOVER"
 }
 
 func (n *Node) traceStatement(s mysqlsim.Statement, err error) {

@@ -118,12 +118,7 @@ func (s *schedule) operate(work func()) {
 func (s *schedule) recover() {
 	s.Sleep(s.faultsEndAt.Sub(machine.Now()))
 	s.note("the faults have ended")
-	s.Await("the operators' commands have ended", recoveryTimeout, func() string {
-		if s.commands > 0 {
-			return "one is still running"
-		}
-		return ""
-	})
+	s.waitFor(operatorPatience, s.whyOperatorsAreBusy) // a scan, for one, waits for a stopped thread
 
 	for _, undo := range s.undo {
 		undo()
@@ -136,5 +131,13 @@ func (s *schedule) recover() {
 		}
 		return reason
 	})
+	s.Await("the operators' commands have ended", recoveryTimeout, s.whyOperatorsAreBusy)
 	s.AwaitHealthy()
+}
+
+func (s *schedule) whyOperatorsAreBusy() string {
+	if s.commands > 0 {
+		return "one is still running"
+	}
+	return ""
 }

@@ -159,6 +159,14 @@ func interceptSignals() {
 			return pid, nil
 		}
 	})
+	Intercept("golang.org/x/sys/unix.Close", func(real func(int) error) func(int) error {
+		return func(descriptor int) error {
+			if descriptor > firstPID {
+				return nil
+			}
+			return real(descriptor)
+		}
+	})
 	type sendSignal = func(int, unix.Signal, *unix.Siginfo, int) error
 	Intercept("golang.org/x/sys/unix.PidfdSendSignal", func(sendSignal) sendSignal {
 		return func(pid int, signal unix.Signal, _ *unix.Siginfo, _ int) error { return kill(pid, signal) }
