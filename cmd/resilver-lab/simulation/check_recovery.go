@@ -51,6 +51,8 @@ func (c *Cluster) whyNotHealthy() string {
 			return "mysqld on " + n.Name + " is down"
 		case st.Offline:
 			return n.Name + " is offline"
+		case c.VirtualIP && n.HasVirtualIP() != (n == primary):
+			return "the virtual IP is not on the primary " + primary.Name + " alone"
 		case n == primary && (!st.Writable || st.Channel != nil):
 			return "the primary " + n.Name + " is read-only or has a source"
 		case n == primary:

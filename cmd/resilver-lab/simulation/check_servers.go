@@ -51,6 +51,7 @@ func (c *Cluster) watch() {
 		for _, n := range c.Nodes {
 			n.checkServer()
 		}
+		c.checkVirtualIP()
 	}
 }
 

@@ -54,6 +54,7 @@ func newCluster(m *machine.Machine, r *rand.Rand, setup Setup) *Cluster {
 	m.Programs["resilver"] = c.runResilver
 	m.Programs[c.binaryName()] = c.runMysqld
 	m.BeforeWrite = c.beforeWrite
+	c.interceptVirtualIP()
 
 	for i := range setup.Servers {
 		c.Nodes = append(c.Nodes, c.addNode(fmt.Sprint("db", i+1)))

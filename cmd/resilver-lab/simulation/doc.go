@@ -5,6 +5,7 @@
 // Start with run.go. Then:
 //   - setup.go, cluster.go, node.go: the cluster, and the files and services of a node
 //   - mysqld.go, copying.go: the programs that stand in for mysqld and the clone methods
+//   - virtualip.go: the hosts' virtual IP
 //   - client.go, operator.go: who uses the cluster
 //   - faults.go, step.go: what a test can inject, and when
 //   - schedule.go, schedule_faults.go: the random schedules

@@ -8,7 +8,7 @@ import (
 )
 
 func TestDeadPrimaryIsReplacedAndRejoins(t *testing.T) {
-	onBothEngines(t, Setup{Servers: 3, SemiSync: Managed, Failover: true}, func(c *Cluster) {
+	onBothEngines(t, Setup{Servers: 3, SemiSync: Managed, Failover: true, VirtualIP: true}, func(c *Cluster) {
 		db1 := c.Node("db1")
 		db1.PowerCycle(time.Minute)
 		c.AwaitNewPrimary(db1, 15*time.Second)

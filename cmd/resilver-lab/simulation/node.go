@@ -39,6 +39,8 @@ type Node struct {
 	serverDownUntil time.Time
 	// sidecarDownUntil delays the next start of the sidecar.
 	sidecarDownUntil time.Time
+	// virtualIPUntil is when the kernel removes the address.
+	virtualIPUntil time.Time
 
 	intent   intent
 	status   *admin.Status // the last answer of its sidecar; nil before the first
@@ -122,7 +124,10 @@ func (n *Node) config() []string {
 	if c.isManaged() {
 		lines = append(lines, "policy.semi_sync: "+string(c.SemiSync))
 	}
-	for _, line := range c.Config {
+	if c.VirtualIP {
+		lines = append(lines, "node.virtual_ip: "+virtualIP)
+	}
+	for _, line := range slices.Concat(c.Config, c.NodeConfig[n.Name]) {
 		key, _, _ := strings.Cut(line, " ")
 		lines = append(slices.DeleteFunc(lines, func(other string) bool { return strings.HasPrefix(other, key) }), line)
 	}

@@ -29,10 +29,14 @@ type Setup struct {
 	Arbiter  bool
 	SemiSync SemiSync
 	Failover bool // policy.failover is auto
+	// VirtualIP sets node.virtual_ip. The clients do not use it.
+	VirtualIP bool
 	// Replicas holds what an operator has set on a replica, by name.
 	Replicas map[string]ReplicaSettings
 	// Config holds further keys of resilver.yaml, each as KEY: VALUE with a dotted key.
 	Config []string
+	// NodeConfig holds such keys for single data nodes, by name.
+	NodeConfig map[string][]string
 	// Options holds further lines of my.cnf.
 	Options []string
 	// ConnectRetry is the pause between an I/O thread's connection attempts; 0 is the engine's default.
@@ -49,6 +53,9 @@ func (s Setup) String() string {
 	text := fmt.Sprintf("%d servers of %s", s.Servers, s.Engine)
 	if s.Arbiter {
 		text += " and an arbiter"
+	}
+	if s.VirtualIP {
+		text += ", with a virtual IP"
 	}
 	return fmt.Sprintf("%s; semi-sync: %s; automatic failover: %t; replicas: %+v; %s; %s; connect retry: %s",
 		text, s.SemiSync, s.Failover, s.Replicas, strings.Join(s.Config, ", "), strings.Join(s.Options, ", "), s.ConnectRetry)
@@ -72,6 +79,7 @@ func randomSetup(r *rand.Rand) Setup {
 	}
 	s.Arbiter = s.Servers == 2
 	s.Failover = s.isManaged() || chance(r, 0.8)
+	s.VirtualIP = chance(r, 1.0/3)
 
 	if s.Servers > 2 && chance(r, 0.6) {
 		s.Replicas[fmt.Sprint("db", s.Servers)] = pick(r,
