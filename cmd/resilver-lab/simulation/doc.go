@@ -7,8 +7,9 @@
 //   - mysqld.go, copying.go: the programs that stand in for mysqld and the clone methods
 //   - virtualip.go: the hosts' virtual IP
 //   - client.go, operator.go: who uses the cluster
-//   - faults.go, step.go: what a test can inject, and when
+//   - faults.go, replica_faults.go, step.go: what a test can inject, and when
 //   - schedule.go, schedule_faults.go: the random schedules
+//   - expect.go: the assertions of scenarios
 //   - check_*.go: what must hold in every run
 //
 // The tests are schedules_test.go, and scenarios that each show one documented behaviour.
