@@ -39,10 +39,20 @@ var schemaViews = map[string]catalogView{
 	"information_schema.referential_constraints": {columns: "CONSTRAINT_SCHEMA CONSTRAINT_NAME"},
 	"information_schema.views":                   {columns: "TABLE_SCHEMA TABLE_NAME"},
 	"information_schema.triggers":                {columns: "TRIGGER_SCHEMA TRIGGER_NAME"},
-	"information_schema.routines":                {columns: "ROUTINE_SCHEMA ROUTINE_NAME"},
-	"information_schema.events":                  {columns: "EVENT_SCHEMA EVENT_NAME"},
+	"information_schema.routines":                {columns: "ROUTINE_SCHEMA ROUTINE_NAME DEFINER SECURITY_TYPE"},
 	"mysql.proc":                                 {only: MariaDB, columns: "db name"},
-	"mysql.event":                                {only: MariaDB, columns: "db name"},
+
+	"information_schema.events": {
+		columns: `EVENT_SCHEMA EVENT_NAME DEFINER STATUS ORIGINATOR EVENT_DEFINITION CHARACTER_SET_CLIENT COLLATION_CONNECTION
+			DATABASE_COLLATION STARTS ENDS EXECUTE_AT TIME_ZONE INTERVAL_VALUE INTERVAL_FIELD ON_COMPLETION`,
+		rows: eventRows,
+	},
+	"mysql.event": {
+		only: MariaDB,
+		columns: `db name definer status originator body character_set_client collation_connection
+			db_collation starts ends execute_at time_zone interval_value interval_field on_completion`,
+		rows: eventRows,
+	},
 }
 
 // rowPerUserTable returns rows that have a table's schema and name, and then the same values.

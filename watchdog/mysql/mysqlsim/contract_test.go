@@ -9,6 +9,7 @@ import (
 
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/mysqlsim"
+	"resilver/watchdog/state"
 )
 
 // scenario asserts something that a simulated and a real server must both do.
@@ -123,6 +124,36 @@ var serverScenarios = []scenario{
 		is(l, "offline_mode", replica.probe().OfflineMode, l.isMySQL())
 		l.must(replica.BringOnline(ctx, persisted, false))
 		is(l, "a client's login", outcome(replica.app.Ping()), 0)
+	}},
+
+	{"a scheduled event is enabled only where it was created", func(l *lab) {
+		primary, replica := l.newPair()
+		ctx := l.Context()
+		events := []state.Event{{Schema: "shop", Name: "purge_t"}}
+		status := func(n *node) func() string {
+			return func() string { return n.value("SELECT CONCAT(DEFINER, ' ', STATUS) FROM information_schema.EVENTS") }
+		}
+		enabled, replicated := "root@localhost ENABLED", "root@localhost "+either(l, "REPLICA_SIDE_DISABLED", "SLAVESIDE_DISABLED")
+
+		const create = "CREATE EVENT shop.purge_t ON SCHEDULE EVERY 1 DAY DO DELETE FROM shop.t WHERE id < 0"
+		primary.exec(create)
+		is(l, "a duplicate", primary.try(create), 1537)
+		is(l, "the primary's event", status(primary)(), enabled)
+		becomes(l, "the replica's event", status(replica), replicated)
+		is(l, "a change under read_only", replica.try("ALTER EVENT shop.none ENABLE"), either(l, 1290, 1539))
+
+		before := primary.executed()
+		l.must(primary.SetEventsEnabled(ctx, events, false))
+		is(l, "the GTIDs", primary.executed(), before)
+		replica.exec("SET GLOBAL read_only = OFF")
+		l.must(replica.SetEventsEnabled(ctx, events, true))
+		primary.process.Kill()
+		primary.start()
+		is(l, "the primary's event after a crash", status(primary)(), replicated)
+		is(l, "the replica's event", status(replica)(), enabled)
+
+		primary.exec("ALTER EVENT shop.purge_t ENABLE")
+		becomes(l, "the replica's event after a replicated change", status(replica), replicated)
 	}},
 
 	{"CLONE copies rows, GTIDs and the source", func(l *lab) {

@@ -19,6 +19,7 @@ type database struct {
 	engine     Engine
 	tables     map[string]map[int64]int64 // v by id, for each table of the schema shop
 	history    []binlogfile.RowChange     // every committed change, with which snapshots look back
+	events     []scheduledEvent
 	accounts   []account
 	statements []string    // the account statements from which accounts results
 	executed   gtidset.Set // MySQL's gtid_executed
@@ -37,6 +38,7 @@ type record struct {
 	Executed    *gtidset.Set            `json:",omitempty"`
 	SlavePos    *gtidList               `json:",omitempty"`
 	Source      *sourceOptions          `json:",omitempty"` // MySQL's mysql.slave_master_info; empty without a source
+	Events      *[]scheduledEvent       `json:",omitempty"`
 	Installed   *map[string]string      `json:",omitempty"`
 }
 
@@ -98,6 +100,9 @@ func (d *database) apply(r record) {
 	if r.Source != nil {
 		d.source = *r.Source
 	}
+	if r.Events != nil {
+		d.events = *r.Events
+	}
 	if r.Installed != nil {
 		d.installed = *r.Installed
 	}
@@ -114,6 +119,9 @@ func (d *database) applyTransaction(t binlogfile.Transaction, replicated bool) {
 			d.accounts = accounts
 			d.statements = append(d.statements, t.Statement)
 		}
+	}
+	if event, ok := parseEventStatement(d.engine, t.Statement); ok {
+		d.applyEventStatement(event, t.ServerID, replicated)
 	}
 
 	switch {
@@ -136,7 +144,7 @@ func applyChange(table map[int64]int64, before, after *binlogfile.Row) {
 // copyRecords returns the journal of a physical copy.
 func (d *database) copyRecords() []record {
 	executed, slavePos, source, installed := d.executed, d.slavePos, d.source, d.installed
-	records := []record{{Engine: d.engine, Executed: &executed, SlavePos: &slavePos, Source: &source, Installed: &installed}}
+	records := []record{{Engine: d.engine, Executed: &executed, SlavePos: &slavePos, Source: &source, Installed: &installed, Events: new(d.events)}}
 	for _, statement := range d.statements {
 		records = append(records, record{Transaction: &binlogfile.Transaction{Statement: statement}})
 	}

@@ -14,8 +14,11 @@ var rowColumns = []string{"id", "v"}
 
 func rowValues(row binlogfile.Row) []sqleval.Value { return []sqleval.Value{row.ID, row.V} }
 
-// dataStatement runs a statement on rows.
+// dataStatement runs a statement on rows or scheduled events.
 func (ss *session) dataStatement(p *parser) (reply, error) {
+	if event, ok := parseEventStatement(ss.server.engine, p.text); ok {
+		return reply{}, ss.runEventStatement(event)
+	}
 	switch {
 	case p.accept("INSERT", "IGNORE"):
 		return ss.insert(p, keepExisting)
@@ -24,9 +27,7 @@ func (ss *session) dataStatement(p *parser) (reply, error) {
 	case p.accept("REPLACE"):
 		return ss.insert(p, replaceExisting)
 	case ss.server.engine == MariaDB && p.accept("UPDATE", "mysql", ".", "event"):
-		return reply{}, ss.updateEvents()
-	case p.accept("ALTER", "EVENT"):
-		return reply{}, ss.alterEvent(p)
+		return reply{}, ss.updateEvents(p)
 	case p.accept("UPDATE"):
 		return ss.update(p)
 	case p.accept("DELETE", "FROM"):

@@ -16,7 +16,7 @@
 //   - server.go, startup.go, options.go: the life of a server; disk.go: file I/O
 //   - wire.go, session.go, parser.go, statement.go: from a packet to a statement
 //   - variables.go, variable_table.go, set.go, show.go, tables.go: settings and status
-//   - database.go, accounts.go: what the storage engine holds; transaction.go, locks.go, commit.go: changing it
+//   - database.go, accounts.go, events.go: what the storage engine holds; transaction.go, locks.go, commit.go: changing it
 //   - binlog.go, gtid.go, semisync.go, dump.go: the source's side of replication
 //   - channel.go, channel_statements.go, channel_status.go, filters.go, receiver.go, applier.go: the replica's side
 //   - clone.go: copying a datadir

@@ -34,19 +34,19 @@ func (s *Server) requiredAcks() int {
 	return int(max(1, s.number("rpl_semi_sync_source_wait_for_replica_count")))
 }
 
-func (s *Server) semiSyncClients() (count int) {
+func (s *Server) semiSyncClients() (serverIDs []uint32) {
 	for _, ss := range s.sessions {
 		if ss.dump != nil && ss.dump.request.SemiSync {
-			count++
+			serverIDs = append(serverIDs, ss.dump.request.ServerID)
 		}
 	}
-	return count
+	return serverIDs
 }
 
 // skipsWait reports whether too few replicas are connected, and the server is set not to wait for more.
 func (s *Server) skipsWait() bool {
 	waitsAlone := s.isOn(s.sourceVariable(pick(s.engine, "wait_no_replica", "wait_no_slave")))
-	return !waitsAlone && s.semiSyncClients() < s.requiredAcks()
+	return !waitsAlone && len(s.semiSyncClients()) < s.requiredAcks()
 }
 
 func (m *semiSyncSource) forgetPositions() {

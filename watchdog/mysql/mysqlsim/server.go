@@ -113,6 +113,9 @@ type State struct {
 	SemiSyncActive  bool     // and it has not fallen back to asynchronous replication
 	SemiSyncReplica bool     // the next connection of the I/O thread uses semi-sync
 	Waiting         int      // commits that wait for an acknowledgement, or behind one that does
+	RequiredAcks    int      // acknowledgements that a commit waits for; 0 unless SemiSyncActive
+	SemiSyncClients []uint32 // the server ids of the replicas whose connections here use semi-sync
+	EnabledEvents   []string // the scheduled events that have the status ENABLED
 }
 
 // Channel is the state of a replica's connection to its source.
@@ -145,6 +148,11 @@ func (s *Server) State() State {
 		Channel:         s.channelState(),
 		SemiSyncSource:  s.isOn(s.sourceVariable("enabled")),
 		SemiSyncActive:  s.semiSync.active,
+		SemiSyncClients: s.semiSyncClients(),
+		EnabledEvents:   s.data.enabledEvents(),
+	}
+	if s.semiSync.active {
+		state.RequiredAcks = s.requiredAcks()
 	}
 	if s.semiSync.waiting > 0 {
 		state.Waiting = max(s.semiSync.waiting, s.commits.inProgress)

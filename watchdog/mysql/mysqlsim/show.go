@@ -62,7 +62,7 @@ func (ss *session) status() (rows [][]sqleval.Value) {
 
 	if s.engine == MariaDB || s.plugins["rpl_semi_sync_source"] != "" {
 		prefix := pick(s.engine, "Rpl_semi_sync_source_", "Rpl_semi_sync_master_")
-		add(prefix+"clients", int64(s.semiSyncClients()))
+		add(prefix+"clients", int64(len(s.semiSyncClients())))
 		add(prefix+"no_tx", s.semiSync.noTx)
 		add(prefix+"status", onOff(s.semiSync.active))
 		add(prefix+"wait_sessions", int64(s.semiSync.waiting))

@@ -22,6 +22,7 @@ require_secure_transport=OFF init_connect=
 @autocommit=ON @completion_type=NO_CHAIN @foreign_key_checks=ON @unique_checks=ON @low_priority_updates=OFF
 @innodb_lock_wait_timeout=50 @wait_timeout=28800 @net_read_timeout=30 @net_write_timeout=60 @max_allowed_packet=67108864
 @binlog_row_image=FULL @default_storage_engine=InnoDB @group_concat_max_len=1048576 @slow_query_log=OFF
+@collation_database=utf8mb4_general_ci
 @character_set_server=utf8mb4 @character_set_client=utf8mb4 @character_set_results=utf8mb4 @collation_connection=utf8mb4_general_ci
 `
 
