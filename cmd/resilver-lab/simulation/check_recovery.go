@@ -53,6 +53,8 @@ func (c *Cluster) whyNotHealthy() string {
 			return n.Name + " is offline"
 		case c.VirtualIP && n.HasVirtualIP() != (n == primary):
 			return "the virtual IP is not on the primary " + primary.Name + " alone"
+		case n.HasEnabledEvent() != (n == primary):
+			return "the event is not enabled on the primary " + primary.Name + " alone"
 		case n == primary && (!st.Writable || st.Channel != nil):
 			return "the primary " + n.Name + " is read-only or has a source"
 		case n == primary:

@@ -94,6 +94,8 @@ func (n *Node) checkServer() {
 	if ch := st.Channel; ch != nil && ch.Connected && ch.ApplierRunning {
 		n.replicatingAt = now
 	}
+	n.checkEventRunsOnce(st.Writable)
+	n.c.checkSemiSync()
 	if n.Source() == n.c.Primary() {
 		n.mayAcknowledgeLate = false
 	}

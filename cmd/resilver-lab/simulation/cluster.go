@@ -44,8 +44,9 @@ type Cluster struct {
 
 	skipsDataCheck bool
 
-	clients clients
-	leases  leaseHistory
+	clients       clients
+	leases        leaseHistory
+	semiSyncWatch semiSyncWatch
 }
 
 // newCluster creates the hosts, and starts nothing.
@@ -114,6 +115,7 @@ func (c *Cluster) startReplication() {
 		"GRANT REPLICATION SLAVE ON *.* TO 'repl'@'%'",
 		"CREATE USER 'app'@'%' IDENTIFIED BY 'app'",
 		"GRANT SELECT, INSERT, UPDATE, DELETE ON shop.* TO 'app'@'%'",
+		createEvent,
 	))
 	for _, n := range c.Nodes[1:] {
 		c.must(n.ReplicateFrom(primary))

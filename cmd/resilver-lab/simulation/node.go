@@ -148,6 +148,7 @@ func (n *Node) options() []string {
 		fmt.Sprint("server-id=", slices.Index(c.Nodes, n)+1),
 		"sync_binlog=1",
 		"read_only=ON",
+		"event_scheduler=ON",
 	}
 	if c.Engine == mysqlsim.MariaDB {
 		lines = append(lines, "log_bin=binlog", "log_slave_updates=ON", "binlog_format=ROW", "gtid_strict_mode=ON")
