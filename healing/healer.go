@@ -360,13 +360,13 @@ func (h *Healer) Close(requested bool) {
 }
 
 // RepeatedLoginCheck returns a function that tests whether this node could log in to another node to replicate from it.
-// The function is safe to call periodically: it does not keep repeating a refused login, which could lock the account.
+// The function is safe to call periodically: it does not keep repeating a login that breaks off, which could block the host.
 func (h *Healer) RepeatedLoginCheck() preflight.LoginCheck {
 	return h.logins.LimitedCheck(&h.opts.Options)
 }
 
 // ManualLoginCheck returns a function that tests whether this node could log in to another node to replicate from it.
-// The function always attempts the login, even if that was refused before, so it is only for an operator's requests.
+// The function always attempts the login, even if that broke off before, so it is only for an operator's requests.
 func (h *Healer) ManualLoginCheck() preflight.LoginCheck {
 	return h.logins.UnlimitedCheck(&h.opts.Options)
 }

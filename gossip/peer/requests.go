@@ -70,6 +70,20 @@ func (c *Client) CheckLogin(ctx context.Context, node string) (*model.LoginResul
 	return request.call(ctx, c, node, nil)
 }
 
+type accountVersionRequest struct {
+	User string `json:"user"`
+}
+
+// AccountVersion asks the named node for the version of an account on its mysqld.
+func (c *Client) AccountVersion(ctx context.Context, node, user string) (model.AccountVersion, error) {
+	request := rpc[model.AccountVersion]{
+		path:       accountVersionPath,
+		purpose:    "whether an account has changed",
+		isComplete: model.AccountVersion.IsKnown,
+	}
+	return request.call(ctx, c, node, accountVersionRequest{user})
+}
+
 // Objects asks the named node to list its schema objects and accounts. It implements [model.Peers].
 func (c *Client) Objects(ctx context.Context, node string) ([]string, error) {
 	request := rpc[objectsResponse]{

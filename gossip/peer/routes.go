@@ -15,20 +15,21 @@ import (
 
 // The paths of the peer API. They are part of the wire format, so some differ from the Go names.
 const (
-	statePath         = "/v1/state"
-	leasePath         = "/v1/lease"
-	secretsPath       = "/v1/secrets"
-	configPath        = "/v1/config"
-	notificationsPath = "/v1/notifications"
-	reportPath        = "/v1/report"
-	peerCheckPath     = "/v1/checkup"
-	accountPath       = "/v1/account"
-	loginPath         = "/v1/login"
-	schemaPath        = "/v1/structure"
-	objectsPath       = "/v1/objects"
-	checksumsPath     = "/v1/checksums"
-	dataSettingsPath  = "/v1/data-settings"
-	originPath        = "/v1/origin"
+	statePath          = "/v1/state"
+	leasePath          = "/v1/lease"
+	secretsPath        = "/v1/secrets"
+	configPath         = "/v1/config"
+	notificationsPath  = "/v1/notifications"
+	reportPath         = "/v1/report"
+	peerCheckPath      = "/v1/checkup"
+	accountPath        = "/v1/account"
+	loginPath          = "/v1/login"
+	accountVersionPath = "/v1/account/version"
+	schemaPath         = "/v1/structure"
+	objectsPath        = "/v1/objects"
+	checksumsPath      = "/v1/checksums"
+	dataSettingsPath   = "/v1/data-settings"
+	originPath         = "/v1/origin"
 
 	switchoverPath       = "/v1/switch"
 	switchoverStatusPath = "/v1/switch/standing"
@@ -101,6 +102,10 @@ var routes = map[string]rpcHandler{
 	"GET " + loginPath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) {
 		return h.CheckLogin(ctx, callerName(r))
 	},
+	"POST " + accountVersionPath: withJSONRequest(
+		func(ctx context.Context, h *Handlers, _ string, req accountVersionRequest) (any, error) {
+			return h.AccountVersion(ctx, req.User)
+		}),
 
 	// Comparing schemas, rows and transactions.
 	"GET " + schemaPath: func(ctx context.Context, h *Handlers, _ *http.Request) (any, error) {

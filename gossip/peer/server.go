@@ -48,6 +48,8 @@ type Handlers struct {
 	Checksums func(ctx context.Context, caller string, req model.ChecksumRequest) (model.Checksums, error)
 	// ReplicationAccount returns the user and password with which this node's mysqld replicates.
 	ReplicationAccount func(ctx context.Context) (model.ReplicationAccount, error)
+	// AccountVersion tells whether this node's mysqld may now accept a login of that user which it has refused.
+	AccountVersion func(ctx context.Context, user string) (model.AccountVersion, error)
 	// Config returns this node's values of the configuration keys that can be set cluster-wide.
 	Config func(ctx context.Context) (model.Settings, error)
 	// Secrets identifies the cluster secrets from which this node's keys are derived. Only containers have any.

@@ -40,8 +40,10 @@ type Options struct {
 	Threads *threads.Owner
 	// Source returns the server's replication source, including the stored password.
 	Source func(context.Context) (mysql.SourceConfig, error)
-	Files  *statedir.Dir
-	User   string // the replication account, at host '%'
+	// TryLogin tests a login at the source; see [mysql.TryLogin].
+	TryLogin func(context.Context, mysql.SourceConfig) error
+	Files    *statedir.Dir
+	User     string // the replication account, at host '%'
 	// SidecarPasswordFile holds the current password of the sidecar's account, which is also set at each start of the
 	// server. It is empty if that account has no password.
 	SidecarPasswordFile string
@@ -98,7 +100,8 @@ func New(opts Options) (*Reconciler, error) {
 		return nil, errors.New("manage accounts: a server and a logger are required")
 	case opts.Files == nil:
 		return nil, errors.New("manage accounts: state_dir is required")
-	case opts.Source == nil, opts.DesiredPasswords == nil, opts.SecretHasQuorum == nil, opts.IsPrimary == nil, opts.NodesWithWrongAccount == nil:
+	case opts.Source == nil, opts.TryLogin == nil,
+		opts.DesiredPasswords == nil, opts.SecretHasQuorum == nil, opts.IsPrimary == nil, opts.NodesWithWrongAccount == nil:
 		return nil, errors.New("manage accounts: a required dependency is missing")
 	}
 	return &Reconciler{opts: opts}, nil

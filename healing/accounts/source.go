@@ -99,7 +99,7 @@ func (r *Reconciler) updateSourcePasswordIfDue(
 // stops the replica's replication threads for the change, and restarts them afterwards.
 func (r *Reconciler) storeSourcePassword(ctx context.Context, config mysql.SourceConfig) error {
 	config.Password = r.progress.want.Replication
-	if err := mysql.TryLogin(ctx, config); err != nil && !errors.Is(err, mysql.ErrLoginUntested) {
+	if err := r.opts.TryLogin(ctx, config); err != nil && !errors.Is(err, mysql.ErrLoginUntested) {
 		return err
 	}
 	if err := r.checkMayChange(ctx); err != nil {

@@ -37,10 +37,24 @@ type PeerState struct {
 	Remedies    RemedyHistory     `json:"cures,omitempty"`
 	Dataless    DatalessGTIDs     `json:"dataless,omitzero"`
 	// AccountVerifiedAt is when the node found that its replication account had received the password that is derived
-	// from the cluster secret. It is zero unless resilver manages that account.
+	// from the cluster secret. It is zero unless resilver manages that account. Only older releases read it.
 	AccountVerifiedAt time.Time `json:"account_verified_at,omitzero"`
 	// History is set only in the answers for a role change, and never by older releases.
 	History *HistoryStatus `json:"history,omitempty"`
+}
+
+// AccountVersion changes when a server may accept a login that it has refused. The zero value is unknown.
+type AccountVersion struct {
+	ServerStart time.Time `json:"server_start"` // a restart resets the count of failed logins
+	Digest      string    `json:"digest"`       // of the account's rows in the grant tables
+}
+
+// IsKnown reports whether the server's sidecar has answered.
+func (v AccountVersion) IsKnown() bool { return v.Digest != "" }
+
+// Equal reports whether the server has neither restarted nor changed the account in between.
+func (v AccountVersion) Equal(other AccountVersion) bool {
+	return v.Digest == other.Digest && state.SameStart(v.ServerStart, other.ServerStart)
 }
 
 // State converts a node's answer to a direct query into a [state.State], which has its role and faults. name is that

@@ -2,6 +2,8 @@ package mysql
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"fmt"
 	"maps"
 	"slices"
@@ -95,6 +97,20 @@ func (s *Server) AccountDefinitions(ctx context.Context, userNames []string) ([]
 		}
 		return accounts, nil
 	})
+}
+
+// AccountDigest returns a hash that changes with the definition of any account that has this user name.
+func (s *Server) AccountDigest(ctx context.Context, user string) (string, error) {
+	accounts, err := s.AccountDefinitions(ctx, []string{user})
+	if err != nil {
+		return "", err
+	}
+
+	hash := sha256.New()
+	for _, account := range accounts {
+		hash.Write([]byte(account.inserts.Reveal()))
+	}
+	return hex.EncodeToString(hash.Sum(nil)), nil
 }
 
 // readAccountRows stores an account's rows in its definition, and returns the names of the roles that it has.

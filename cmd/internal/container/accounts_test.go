@@ -150,8 +150,8 @@ func (c *accountCluster) setUpNode(at *lab.Node) *accountNode {
 	t.Cleanup(func() { must(t, n.db.Disconnect()) })
 	n.threads = threadstest.Owner(n.db, state)
 	n.reconciler, err = accounts.New(accounts.Options{
-		Threads: n.threads,
-		Server:  n.db, Source: mysqld.LiveServer{Server: n.db}.SourceConfig, Files: &statedir.Dir{Path: state, Logger: log}, User: clustersecret.ReplicationUser, SidecarPasswordFile: n.passwordFile, Logger: log,
+		Threads: n.threads, TryLogin: mysql.TryLogin,
+		Server: n.db, Source: mysqld.LiveServer{Server: n.db}.SourceConfig, Files: &statedir.Dir{Path: state, Logger: log}, User: clustersecret.ReplicationUser, SidecarPasswordFile: n.passwordFile, Logger: log,
 		DesiredPasswords: c.desiredPasswords, IsPrimary: func() bool { return primary },
 		SecretHasQuorum: func(context.Context) bool { c.quorumChecks.Add(1); return c.secretHasQuorum.Load() },
 		NodesWithWrongAccount: func(context.Context) (names []string) {

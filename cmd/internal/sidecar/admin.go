@@ -105,6 +105,7 @@ func (d *daemon) Rebuild(ctx context.Context, req admin.RebuildRequest) (admin.R
 	if req.Trigger == state.TriggerRestoreTest {
 		return d.startRestoreTest(ctx, req)
 	}
+	d.refusedLogins.Forget()
 	response, err := d.startRebuild(ctx, req)
 	if req.Provision {
 		d.recordProvisionBlocker(err)

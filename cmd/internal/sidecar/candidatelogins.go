@@ -14,7 +14,7 @@ import (
 // forecast has to wait for a login.
 
 const (
-	// candidateLoginInterval is how often a login is tested. preflight.LoginLimiter skips those that could do harm.
+	// candidateLoginInterval is how often a login is tested. Those that could do harm are skipped.
 	candidateLoginInterval = 30 * time.Second
 	// candidateRetryInterval applies instead if the replica was not reached.
 	candidateRetryInterval = 3 * time.Second

@@ -97,6 +97,7 @@ func (s *Sidecar) testLoginsTo(ctx context.Context, nodes ...string) map[string]
 		return byNode
 	}
 
+	s.refusedLogins.Forget()
 	logIn := s.manualLoginCheck(ctx, self, s.gossip.View())
 	results := make([]*model.LoginResult, len(nodes))
 	var tests sync.WaitGroup

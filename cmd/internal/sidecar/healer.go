@@ -37,6 +37,9 @@ func (s *Sidecar) buildHealer() error {
 		return err
 	}
 
+	s.refusedLogins.Tester = mysqld.LiveServer{Server: s.server}
+	s.refusedLogins.Version = s.fetchAccountVersion
+
 	preflightOpts := s.preflightOptions(methods)
 	s.instance = preflightOpts.Instance
 	s.manualLoginCheck = func(ctx context.Context, self state.Observation, view state.View) func(*model.PeerState) model.LoginResult {
@@ -58,7 +61,7 @@ func (s *Sidecar) preflightOptions(methods []method.Method) preflight.Options {
 			StateDir:       cfg.StateDir,
 			Files:          s.files,
 			Socket:         cfg.MySQL.Socket,
-			Server:         mysqld.LiveServer{Server: s.server},
+			Server:         s.limitedServer(),
 			Machine:        mysqld.Host{Listener: s.server.ListenerPID},
 			Service:        s.service,
 			LastSeenReader: s.recorder,
@@ -87,7 +90,7 @@ func (s *Sidecar) preflightOptions(methods []method.Method) preflight.Options {
 // newRemediator returns the component that restarts and repoints replication on the local server.
 func (s *Sidecar) newRemediator(preflightOpts *preflight.Options) *replication.Remediator {
 	return &replication.Remediator{
-		Server:          mysqld.LiveServer{Server: s.server},
+		Server:          s.limitedServer(),
 		Peers:           s.replicationPeers(),
 		WithCredentials: preflightOpts.WithPassword,
 		Threads:         s.threads,

@@ -30,6 +30,7 @@ func (s *Sidecar) handlers() peer.Handlers {
 		CheckLogin:         s.handleLoginTest,
 		TransactionOrigin:  s.handleTransactionOrigin,
 		ReplicationAccount: s.handleReplicationAccount,
+		AccountVersion:     s.handleAccountVersion,
 		Config:             s.effectiveSettings,
 		Secrets:            s.secret.status,
 		Peer:               s.role,

@@ -60,6 +60,7 @@ func (s *Sidecar) buildSecret() (err error) {
 		Server:              s.server,
 		Threads:             s.threads,
 		Source:              mysqld.LiveServer{Server: s.server}.SourceConfig,
+		TryLogin:            s.refusedLogins.TryLogin,
 		Files:               s.files,
 		Logger:              s.opts.Logger,
 		User:                clustersecret.ReplicationUser,

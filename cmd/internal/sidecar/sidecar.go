@@ -110,6 +110,7 @@ type Sidecar struct {
 	initialReplicationPassword secret.Secret // read from mysql.replication.password_file at the start
 	// withCredentials adds the account of mysql.replication to a source that has no stored password.
 	withCredentials func(mysql.SourceConfig) mysql.SourceConfig
+	refusedLogins   mysqld.RefusedLogins
 	// manualLoginCheck returns a test of whether this node could replicate from a given peer.
 	manualLoginCheck func(context.Context, state.Observation, state.View) func(*model.PeerState) model.LoginResult
 

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"resilver/healing/node/mysqld"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
@@ -22,22 +23,19 @@ const maxAbortedLogins = 3
 // after 1, 2, 4... minutes.
 const maxLateLogins = 5
 
-// LoginLimiter makes test logins safe to repeat. Failed logins lock the account (FAILED_LOGIN_ATTEMPTS,
-// max_password_errors) or block the host. Time does not reset those counters, and nothing else logs in to a replica
-// with that account, so any backoff would reach the limit in the end.
-//
-// A refused login is therefore repeated only with other settings, after that server has restarted or caught up, after
-// resilver has corrected the account there, or when an operator asks. The zero value is ready to use.
+// LoginLimiter limits the test logins that break off, because they block the host, and time does not reset that
+// counter. They are counted again after that server has restarted, or an operator's test has succeeded. Refused logins
+// are limited by mysqld.RefusedLogins. The zero value is ready to use.
 type LoginLimiter struct {
 	mu      sync.Mutex
 	servers map[string]*limitedTester // by node
 }
 
 // LimitedCheck returns a function that tests this node's replication login on candidates for the primary role. It is
-// safe to call repeatedly, because it does not repeat failed logins that could lock the account or block the host.
+// safe to call repeatedly, because it does not repeat failed logins that could block the host.
 func (l *LoginLimiter) LimitedCheck(opts *Options) LoginCheck {
 	return func(ctx context.Context, self state.Observation, view state.View) func(*model.PeerState) model.LoginResult {
-		testerFor := func(candidate *model.PeerState) loginTester { return l.testerFor(candidate, opts.Server) }
+		testerFor := func(candidate *model.PeerState) mysqld.LoginTester { return l.testerFor(candidate, opts.Server) }
 		return opts.loginCheck(ctx, self, view, testerFor)
 	}
 }
@@ -65,35 +63,29 @@ func (l *LoginLimiter) forget(node string) {
 }
 
 // testerFor returns the login tester that remembers the failed logins to a peer's current mysqld process. If there is
-// none yet, that mysqld has restarted, or its account has been corrected, it creates one that logs in through base. It
-// also tells the tester whether the peer lags.
-func (l *LoginLimiter) testerFor(peer *model.PeerState, base loginTester) loginTester {
+// none yet, or that mysqld has restarted, it creates one that logs in through base.
+func (l *LoginLimiter) testerFor(peer *model.PeerState, base mysqld.LoginTester) mysqld.LoginTester {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	obs := &peer.Observation
 	tester := l.servers[peer.Report.Node]
-	if tester == nil || !state.SameStart(tester.serverStart, obs.StartedAt) || peer.AccountVerifiedAt.After(tester.accountVerifiedAt) {
-		tester = &limitedTester{tester: base, serverStart: obs.StartedAt, accountVerifiedAt: peer.AccountVerifiedAt}
+	if tester == nil || !state.SameStart(tester.serverStart, obs.StartedAt) {
+		tester = &limitedTester{tester: base, serverStart: obs.StartedAt}
 	}
 	if l.servers == nil {
 		l.servers = map[string]*limitedTester{}
 	}
 	l.servers[peer.Report.Node] = tester
-
-	source := obs.Source()
-	tester.setLagging(source != nil && (!source.Lag.Known || source.Lag.Behind > 0))
 	return tester
 }
 
 // limitedTester tests logins to one mysqld process, and limits how often the failed ones are repeated.
 type limitedTester struct {
-	tester            loginTester
-	serverStart       time.Time
-	accountVerifiedAt time.Time
+	tester      mysqld.LoginTester
+	serverStart time.Time
 
 	mu        sync.Mutex // held during a login
-	lagging   bool
 	failures  []*failedLogin
 	offersTLS *bool       // nil until known
 	tlsCheck  failedLogin // finding that out takes a login too
@@ -101,27 +93,14 @@ type limitedTester struct {
 
 // failedLogin is a series of failures that the server may have counted.
 type failedLogin struct {
-	source  mysql.SourceConfig
-	err     error
-	count   int
-	at      time.Time // of the last one
-	lagging bool      // the server may not have applied a change of the account yet
+	source mysql.SourceConfig
+	err    error
+	count  int
+	at     time.Time // of the last one
 }
 
-// setLagging records whether the server lags behind its source. Once the server has caught up, the logins that failed
-// during the lag may be tried again, because it may have applied a change of the account since.
-func (t *limitedTester) setLagging(lagging bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-
-	t.lagging = lagging
-	if !lagging {
-		t.failures = slices.DeleteFunc(t.failures, func(f *failedLogin) bool { return f.lagging })
-	}
-}
-
-// TryLogin tests a login with the given settings. If they have failed before, and another failure could lock the
-// account or block the host, it returns an error without logging in.
+// TryLogin tests a login with the given settings. If they have failed before, and another failure could block
+// the host, it returns an error without logging in.
 func (t *limitedTester) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -129,7 +108,7 @@ func (t *limitedTester) TryLogin(ctx context.Context, source mysql.SourceConfig)
 	i := slices.IndexFunc(t.failures, func(f *failedLogin) bool { return reflect.DeepEqual(f.source, source) })
 	if i < 0 {
 		i = len(t.failures)
-		t.failures = append(t.failures, &failedLogin{source: source, lagging: t.lagging})
+		t.failures = append(t.failures, &failedLogin{source: source})
 	}
 
 	err := t.failures[i].try(func() error { return t.tester.TryLogin(ctx, source) })
@@ -157,14 +136,10 @@ func (t *limitedTester) OffersTLS(ctx context.Context, source mysql.SourceConfig
 	return offers, err
 }
 
-// try calls login and records its result, unless another failure could lock the account or block the host. In that case
-// it returns an error without calling login, normally the previous error. A login that the server has rejected is not
-// repeated. A login whose connection ends without an answer is tried maxAbortedLogins times. After that it is tried at
-// most maxLateLogins more times, with growing pauses.
+// try calls login and records its result, unless another failure could block the host. In that case it returns an error
+// without calling login, normally the previous error. A login whose connection ends without an answer is tried
+// maxAbortedLogins times. After that it is tried at most maxLateLogins more times, with growing pauses.
 func (f *failedLogin) try(login func() error) error {
-	if mysql.LoginRejected(f.err) {
-		return f.err
-	}
 	if lateLogins := f.count - maxAbortedLogins; lateLogins >= 0 {
 		backoff := time.Minute << lateLogins
 		if errors.Is(f.err, mysql.ErrLoginUntested) || time.Since(f.at) < backoff {

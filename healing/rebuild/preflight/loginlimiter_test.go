@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"resilver/config/secret"
+	"resilver/healing/node/mysqld"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
 
 type countingTester struct {
-	loginTester
+	mysqld.LoginTester
 	err    error
 	logins int
 }
@@ -30,7 +31,6 @@ func TestOnlyHarmlessLoginsAreRepeated(t *testing.T) {
 	for err, want := range map[error]int{
 		nil: 100,
 		&net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}: 100,
-		mysql.ErrLoginRefused:                               1,
 		mysql.ErrLoginUntested:                              maxAbortedLogins,
 		context.DeadlineExceeded:                            maxAbortedLogins,
 	} {
@@ -42,32 +42,6 @@ func TestOnlyHarmlessLoginsAreRepeated(t *testing.T) {
 		}
 		if server.logins != want {
 			t.Errorf("%v: %d logins, want %d", err, server.logins, want)
-		}
-	}
-}
-
-func TestRefusedLoginIsRepeatedOnceAfterAChange(t *testing.T) {
-	var limiter LoginLimiter
-	var source mysql.SourceConfig
-	server := &countingTester{err: mysql.ErrLoginRefused}
-	next := &model.PeerState{Observation: state.Observation{StartedAt: time.Now(), Sources: []state.SourceStatus{{}}}}
-
-	for i, change := range []func(){
-		func() {},
-		func() { next.Observation.Sources[0].Lag.Known = true },
-		func() { source.Password = secret.New("new") },
-		func() { next.Observation.StartedAt = time.Now().Add(time.Hour) },
-		func() { next.AccountVerifiedAt = time.Now() },
-		func() { limiter.forget(next.Report.Node) },
-	} {
-		change()
-		for range 5 {
-			if limiter.testerFor(next, server).TryLogin(t.Context(), source) == nil {
-				t.Fatal("the refusal is not reported")
-			}
-		}
-		if server.logins != i+1 {
-			t.Fatalf("%d logins after change %d", server.logins, i)
 		}
 	}
 }

@@ -14,16 +14,11 @@ import (
 	"strconv"
 
 	"resilver/config/secret"
+	"resilver/healing/node/mysqld"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
-
-// loginTester tests logins from the sidecar to a source; see mysql.TryLogin and mysql.OffersTLS.
-type loginTester interface {
-	TryLogin(ctx context.Context, source mysql.SourceConfig) error
-	OffersTLS(ctx context.Context, source mysql.SourceConfig) (bool, error)
-}
 
 // NextSource returns the configuration with which this node should replicate from the recorded primary.
 //
@@ -41,7 +36,7 @@ func (o *Options) NextSource(
 // the accounts that the sidecar could not test, for mysqld to try. It fails if there are no such accounts either.
 // [Options.NextSource] gives the order of the accounts.
 func (o *Options) nextSource(
-	ctx context.Context, self state.Observation, primary *model.PeerState, view state.View, tester loginTester,
+	ctx context.Context, self state.Observation, primary *model.PeerState, view state.View, tester mysqld.LoginTester,
 ) (mysql.SourceConfig, error) {
 	if primary == nil || !primary.Observation.Reachable {
 		return mysql.SourceConfig{}, errors.New("cannot get the primary's address: the primary is unreachable")
@@ -129,7 +124,7 @@ func (o *Options) fetchReplicaAccounts(ctx context.Context, view state.View, pri
 
 // accountChoice tries accounts with one source configuration, and collects the outcomes.
 type accountChoice struct {
-	tester   loginTester
+	tester   mysqld.LoginTester
 	source   mysql.SourceConfig
 	tried    []mysql.Login
 	untested []mysql.Login // the logins that only mysqld itself can test
@@ -213,7 +208,7 @@ func verifiesTLSWithoutCA(obs state.Observation) bool {
 // it. If the other replicas' settings are unknown, certificate verification follows the server's default.
 func (o *Options) newSourceConfig(
 	ctx context.Context, self state.Observation, primary *model.PeerState, login mysql.Login, others replicaAccounts,
-	tester loginTester,
+	tester mysqld.LoginTester,
 ) (mysql.SourceConfig, error) {
 	source, err := withAddress(mysql.SourceConfig{
 		User:         login.User,

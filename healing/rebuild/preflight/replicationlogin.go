@@ -20,19 +20,19 @@ type LoginCheck func(ctx context.Context, self state.Observation, view state.Vie
 // role. The function chooses accounts as [Options.NextSource] does. It may be called concurrently until ctx is
 // cancelled.
 //
-// The function repeats even logins that have failed before, which can lock the account. So it is meant for an
+// The function repeats even logins that have failed before, which can block the host. So it is meant for an
 // operator's request, and a loop must use [LoginLimiter].
 func (o *Options) ReplicationLoginCheck(
 	ctx context.Context, self state.Observation, view state.View,
 ) func(candidate *model.PeerState) model.LoginResult {
-	return o.loginCheck(ctx, self, view, func(*model.PeerState) loginTester { return o.Server })
+	return o.loginCheck(ctx, self, view, func(*model.PeerState) mysqld.LoginTester { return o.Server })
 }
 
 // loginCheck returns a function that tests whether this node could log in to a candidate for replication, if that
 // candidate became the primary. testerFor chooses how the logins to each candidate are made. If mysqld may be in
 // another network namespace than the sidecar, no login is made, and every result is "untested".
 func (o *Options) loginCheck(
-	ctx context.Context, self state.Observation, view state.View, testerFor func(*model.PeerState) loginTester,
+	ctx context.Context, self state.Observation, view state.View, testerFor func(*model.PeerState) mysqld.LoginTester,
 ) func(candidate *model.PeerState) model.LoginResult {
 	if o.MayBeInOtherNetNamespace(ctx, self, false) {
 		return func(*model.PeerState) model.LoginResult {
@@ -80,7 +80,7 @@ func (s cachedSourceServer) SourceConfig(context.Context) (mysql.SourceConfig, e
 // testReplicationLogin tries the available replication accounts on a candidate for the primary role, and returns the
 // best outcome among those logins.
 func (o *Options) testReplicationLogin(
-	ctx context.Context, self state.Observation, candidate *model.PeerState, view state.View, tester loginTester,
+	ctx context.Context, self state.Observation, candidate *model.PeerState, view state.View, tester mysqld.LoginTester,
 ) model.LoginResult {
 	recorder := &recordingLoginTester{tester: tester}
 	_, err := o.nextSource(ctx, self, candidate, view, recorder)
@@ -97,9 +97,9 @@ func (o *Options) testReplicationLogin(
 	return model.LoginResult{Outcome: model.LoginUntested, Reason: oneLine(err)}
 }
 
-// recordingLoginTester wraps a loginTester, and records the outcome of each login.
+// recordingLoginTester wraps a mysqld.LoginTester, and records the outcome of each login.
 type recordingLoginTester struct {
-	tester loginTester
+	tester mysqld.LoginTester
 	logins []model.LoginResult
 }
 

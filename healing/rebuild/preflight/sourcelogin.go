@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"resilver/healing/node/mysqld"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
@@ -124,7 +125,7 @@ func (c *Checker) LoginFailure(
 		return ""
 	}
 
-	var tester loginTester = cachingLoginTester{c}
+	var tester mysqld.LoginTester = cachingLoginTester{c}
 	if bypassCache {
 		tester = c.Server
 	}
@@ -213,7 +214,7 @@ func (l *loginCache) refusalMessage() string {
 	return fmt.Sprintf("%s (resilver retries after %s, or when you run `resilver rebuild`)", l.refusal, state.StampOf(l.validUntil))
 }
 
-// cachingLoginTester is the loginTester for plans, which are made every few seconds. A login that only mysqld can test
+// cachingLoginTester is the mysqld.LoginTester for plans, which are made every few seconds. A login that only mysqld can test
 // may be aborted when the sidecar tries it, and a source blocks the host after 100 aborted logins. So such a login is
 // not repeated for sourceCacheTTL. The same applies to the check for TLS, which also takes a login.
 type cachingLoginTester struct{ checker *Checker }
