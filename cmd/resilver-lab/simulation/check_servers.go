@@ -60,7 +60,7 @@ func (n *Node) serverStarted() {
 	n.intent.forgetRuntimeSettings()
 	n.wasWritable = false
 	n.mayAcknowledgeLate = true
-	n.c.somethingChanged()
+	n.allowLoginsAgain()
 	n.checkServer()
 }
 

@@ -90,7 +90,8 @@ func (c *Cluster) start() {
 	time.Sleep(3 * time.Second)
 }
 
-func (c *Cluster) caDir() string { return filepath.Join(c.m.Dir, "ca") }
+func (c *Cluster) caDir() string    { return filepath.Join(c.m.Dir, "ca") }
+func (c *Cluster) storeDir() string { return filepath.Join(c.m.Dir, "store") }
 
 func (c *Cluster) issueCertificates() {
 	first := c.Members[0]

@@ -23,6 +23,9 @@ const (
 	replicationAccount = "repl"
 )
 
+// checksumTime is how long a checksum query takes. A scan repeats one without a pause while it waits for the primary's.
+const checksumTime = time.Millisecond
+
 func (n *Node) initializeServer() {
 	n.Spawn([]string{"initialize"}, func(context.Context) int {
 		n.c.must(mysqlsim.Initialize(n.c.Engine, n.datadir()))
@@ -79,6 +82,9 @@ func (n *Node) hooks() mysqlsim.Hooks {
 	return mysqlsim.Hooks{
 		Before: func(s mysqlsim.Statement) error {
 			n.checkNoBusyLoop(s)
+			if strings.Contains(s.Text, "CRC32(") {
+				time.Sleep(checksumTime)
+			}
 			if s.User != sidecarAccount || !changesServer(s) {
 				return nil
 			}
@@ -109,8 +115,8 @@ func (n *Node) hooks() mysqlsim.Hooks {
 			return nil
 		},
 		Login: func(user, from string, replica bool, err error) {
-			if err != nil && user == replicationAccount && !replica {
-				n.refusedLogin(c.nodeAt(from), err)
+			if user == replicationAccount {
+				n.checkLogin(c.nodeAt(from), replica, err)
 			}
 		},
 		Unknown: func(text string, err error) { c.Failf("the simulated mysqld does not know %q: %v", text, err) },

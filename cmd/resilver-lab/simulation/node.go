@@ -127,6 +127,11 @@ func (n *Node) config() []string {
 	if c.VirtualIP {
 		lines = append(lines, "node.virtual_ip: "+virtualIP)
 	}
+	if c.Backups {
+		c.must(os.MkdirAll(c.storeDir(), 0o700))
+		lines = append(lines, "backup.store: "+c.storeDir(), `backup.schedule: "1 * * * *"`,
+			"backup.archive_binlogs: true", "backup.archive_interval: 10s")
+	}
 	for _, line := range slices.Concat(c.Config, c.NodeConfig[n.Name]) {
 		key, _, _ := strings.Cut(line, " ")
 		lines = append(slices.DeleteFunc(lines, func(other string) bool { return strings.HasPrefix(other, key) }), line)
@@ -191,6 +196,7 @@ func (n *Node) StartSidecar() {
 	}
 	n.Sidecar = n.exec("", "run", "--config", n.configFile())
 	n.sidecarStarts++
+	clear(n.refusals)
 	restartAfterExit(n.Sidecar, n.StartSidecar)
 }
 

@@ -8,6 +8,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -64,6 +65,8 @@ func openDatabase(network, address, user, password string) *sql.DB {
 // Resilver runs a command that talks to this node's sidecar, and returns its output. Both go to the trace.
 func (n *Node) Resilver(args ...string) (string, error) {
 	n.c.note("an operator runs `resilver %s` on %s", strings.Join(args, " "), n.Name)
+	n.allowLoginsFor(args[0])
+	defer n.allowLoginsFor(args[0])
 	output, err := n.output(append(args, "--socket", n.adminSocket())...)
 	for line := range strings.Lines(output) {
 		n.c.trace.add(n.Name, "| %s", strings.TrimRight(line, "\n"))
@@ -127,13 +130,17 @@ func (n *Node) applySettings(settings ReplicaSettings) error {
 	return n.SQL(c.Say("START REPLICA"))
 }
 
-// changeLocally runs a statement on this server only, and leaves no GTID. It lifts super_read_only for that, but not
-// read_only.
+// changeLocally runs a statement on this server only, and leaves no GTID.
 func (n *Node) changeLocally(statement string) error {
+	return n.despiteReadOnly("SET sql_log_bin = 0", statement)
+}
+
+// despiteReadOnly runs statements as root. It lifts super_read_only for them, but not read_only.
+func (n *Node) despiteReadOnly(statements ...string) error {
 	if st, _ := n.Server(); !st.SuperReadOnly {
-		return n.SQL("SET sql_log_bin = 0", statement)
+		return n.SQL(statements...)
 	}
-	return n.SQL("SET sql_log_bin = 0", "SET GLOBAL super_read_only = OFF", statement, "SET GLOBAL super_read_only = ON")
+	return n.SQL(slices.Concat([]string{"SET GLOBAL super_read_only = OFF"}, statements, []string{"SET GLOBAL super_read_only = ON"})...)
 }
 
 func seconds(d time.Duration) string { return fmt.Sprint(d.Seconds()) }

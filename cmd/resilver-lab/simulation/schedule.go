@@ -74,7 +74,6 @@ func (s *schedule) inject(n *Node) {
 	if end := machine.Now().Add(d); end.After(s.faultsEndAt) {
 		s.faultsEndAt = end
 	}
-	s.somethingChanged()
 	kind.inject(s, n, d)
 }
 

@@ -159,22 +159,14 @@ func (s *schedule) takeBackupLock(n *Node, d time.Duration) {
 
 // lockReplicationAccount makes one server refuse the logins of replicas and sidecars, until the faults have ended.
 func (s *schedule) lockReplicationAccount(n *Node, _ time.Duration) {
-	alter := func(change string) error {
-		return n.changeLocally("ALTER USER '" + replicationAccount + "'@'%' ACCOUNT " + change)
-	}
-	s.note("an operator locks the replication account on %s", n)
-	s.operate(func() { _ = alter("LOCK") })
+	s.operate(func() { _ = n.AlterReplicationAccount("ACCOUNT LOCK") })
 	s.undo = append(s.undo, func() {
 		s.Await("an operator has unlocked the account", recoveryTimeout, func() string {
-			if err := alter("UNLOCK"); err != nil {
+			if err := n.AlterReplicationAccount("ACCOUNT UNLOCK"); err != nil {
 				return err.Error()
 			}
 			return ""
 		})
-		s.somethingChanged()
-		for _, other := range s.Nodes { // as docs/failover.md says
-			_, _ = other.Resilver("doctor")
-		}
 	})
 }
 

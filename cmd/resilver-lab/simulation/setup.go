@@ -31,6 +31,8 @@ type Setup struct {
 	Failover bool // policy.failover is auto
 	// VirtualIP sets node.virtual_ip. The clients do not use it.
 	VirtualIP bool
+	// Backups turns on the binary log archive and hourly backups, the first after a minute. All nodes share the store.
+	Backups bool
 	// Replicas holds what an operator has set on a replica, by name.
 	Replicas map[string]ReplicaSettings
 	// Config holds further keys of resilver.yaml, each as KEY: VALUE with a dotted key.
@@ -56,6 +58,9 @@ func (s Setup) String() string {
 	}
 	if s.VirtualIP {
 		text += ", with a virtual IP"
+	}
+	if s.Backups {
+		text += ", with backups"
 	}
 	return fmt.Sprintf("%s; semi-sync: %s; automatic failover: %t; replicas: %+v; %s; %s; connect retry: %s",
 		text, s.SemiSync, s.Failover, s.Replicas, strings.Join(s.Config, ", "), strings.Join(s.Options, ", "), s.ConnectRetry)
