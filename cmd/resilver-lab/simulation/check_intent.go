@@ -86,3 +86,5 @@ func (n *Node) StartThread() {
 		n.intent.stopped = ""
 	}
 }
+
+func (n *Node) hasStoppedThread() bool { return n.intent.stopped != "" }

@@ -33,13 +33,16 @@ type serverHistory struct {
 	unfencedAt time.Time
 	// mayAcknowledgeLate is set while docs/semi-sync.md allows it to acknowledge the commits of a former primary.
 	mayAcknowledgeLate bool
+	// mayBeChained is set if the primary has refused its login. It may then keep replicating through its former source.
+	mayBeChained bool
 
 	lastStatementAt  time.Time
 	statementsAtOnce int
 
-	beforeStatement mysqlsim.State // before the sidecar's current statement
-	sidecarStarts   int
-	refusals        map[*Node]int // refused logins of its sidecar, by server
+	beforeStatement          mysqlsim.State // before the sidecar's current statement
+	sidecarStartedReceiverAt time.Time      // zero if the I/O thread is stopped, or somebody else has started it
+	sidecarStarts            int
+	refusals                 map[*Node]int // refused logins of its sidecar, by server
 }
 
 // watch runs the periodic checks until the run ends.
@@ -50,6 +53,7 @@ func (c *Cluster) watch() {
 	for range time.Tick(watchInterval) {
 		for _, n := range c.Nodes {
 			n.checkServer()
+			n.applyLoad()
 		}
 		c.checkVirtualIP()
 	}
@@ -60,6 +64,7 @@ func (n *Node) serverStarted() {
 	n.intent.forgetRuntimeSettings()
 	n.wasWritable = false
 	n.mayAcknowledgeLate = true
+	n.sidecarStartedReceiverAt = time.Time{}
 	n.allowLoginsAgain()
 	n.checkServer()
 }
@@ -97,10 +102,11 @@ func (n *Node) checkServer() {
 	n.checkEventRunsOnce(st.Writable)
 	n.c.checkSemiSync()
 	if n.Source() == n.c.Primary() {
-		n.mayAcknowledgeLate = false
+		n.mayAcknowledgeLate, n.mayBeChained = false, false
 	}
 	if st.Channel != nil {
 		n.checkIntent(st.Channel)
+		n.checkAcknowledgesOnlyPrimary(st)
 		n.mayAcknowledgeLate = n.mayAcknowledgeLate || !n.Sidecar.Running() || !n.DataDisk.Works() || !st.Channel.ApplierRunning
 	}
 }
@@ -188,25 +194,46 @@ func (n *Node) checkHasAcknowledgedWrites() {
 
 func (n *Node) beforeSidecarStatement() { n.beforeStatement, _ = n.Server() }
 
-// afterSidecarStatement checks that a sidecar which knows the new primary does not make its server acknowledge the
-// commits of a former one. That one may only be suspended, and is then writable for a moment when it resumes.
-func (n *Node) afterSidecarStatement() {
+// afterSidecarStatement notes who has started the I/O thread, and reports whether the statement has changed anything.
+func (n *Node) afterSidecarStatement() (changed bool) {
 	st, _ := n.Server()
-	before, source := n.beforeStatement.Channel, n.Source()
-	started := st.Channel != nil && st.Channel.ReceiverRunning && (before == nil || !before.ReceiverRunning)
-	if !started || !st.SemiSyncReplica || source == nil || source == n.c.Primary() {
-		return
+	before, after := settingsOf(n.beforeStatement), settingsOf(st)
+	if after.receives && !before.receives {
+		n.sidecarStartedReceiverAt = machine.Now()
 	}
-	if n.status != nil && n.status.Writes != nil && n.status.Writes.Node == n.c.Primary().Name && !source.wasPromotedLately() {
-		n.c.Failf("the sidecar on %s has started the I/O thread with semi-sync towards %s, although it knows that %s is the primary",
-			n, source, n.c.Primary())
-	}
+	return before != after
 }
 
-// wasPromotedLately reports whether a role change may be making the node the primary, which is read-only until then.
-func (n *Node) wasPromotedLately() bool {
-	st, up := n.Server()
-	return up && n.Mysqld.Running() && !st.Writable
+// serverSettings is what the sidecar's statements control.
+type serverSettings struct {
+	source                                               string
+	filters                                              int
+	receives, applies, writable, waitsForAcks, sendsAcks bool
+}
+
+func settingsOf(st mysqlsim.State) serverSettings {
+	s := serverSettings{writable: st.Writable, waitsForAcks: st.SemiSyncSource, sendsAcks: st.SemiSyncReplica}
+	if ch := st.Channel; ch != nil {
+		s.source, s.filters, s.receives, s.applies = ch.Host, len(ch.Filters), ch.ReceiverRunning, ch.ApplierRunning
+	}
+	return s
+}
+
+// checkAcknowledgesOnlyPrimary checks that a sidecar which knows the primary does not reconnect its server to a former
+// one with semi-sync. That one may only be suspended, and is then writable for a moment when it resumes.
+func (n *Node) checkAcknowledgesOnlyPrimary(st mysqlsim.State) {
+	const settled = 5 * time.Second
+	if !st.Channel.ReceiverRunning {
+		n.sidecarStartedReceiverAt = time.Time{}
+	}
+	primary, started := n.c.Primary(), n.sidecarStartedReceiverAt
+	if !st.SemiSyncReplica || n.Source() == primary || started.Sub(primary.madeWritableAt) < time.Second {
+		return
+	}
+	knows := n.statusAt.Sub(started) > settled && n.status.Writes != nil && n.status.Writes.Node == primary.Name
+	if knows && n.statusAt.Sub(started) < 2*settled && primary.wasWritable {
+		n.c.Failf("the sidecar on %s has started the I/O thread with semi-sync towards %s, although %s is the primary", n, n.Source(), primary)
+	}
 }
 
 // checkNoSecret is invariant 13.

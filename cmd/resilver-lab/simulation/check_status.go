@@ -55,6 +55,9 @@ func (n *Node) fetchStatus(ctx context.Context) (*admin.Status, error) {
 }
 
 func (n *Node) checkStatus(status *admin.Status) {
+	for _, other := range n.c.Nodes {
+		other.checkServer()
+	}
 	n.c.leases.check(n, status)
 	if n.hasJustResumed() {
 		return
@@ -91,6 +94,7 @@ func (c *Cluster) findUntruth(status *admin.Status) string {
 	}
 	if n := c.Node(writes.Node); n != nil && !writes.Blocked && !n.hasJustResumed() {
 		switch {
+		case n.Mysqld.Alive() && !n.Mysqld.Running(): // it is presumed to be writable, and shown as not answering
 		case isOld(n.writableAt):
 			return fmt.Sprintf("%s takes writes, but it is not writable", n)
 		case status.Quorum && status.SemiSync.Is(admin.SemiSyncProtected) && isOld(n.semiSyncAt):
@@ -103,7 +107,8 @@ func (c *Cluster) findUntruth(status *admin.Status) string {
 // checkNoWrites fails if the status denies writes in the middle of a long run of commits.
 func (n *Node) checkNoWrites(status *admin.Status) {
 	primary, asked := n.c.Primary(), machine.Now()
-	if status.Verdict.State != admin.ClusterNoWrites || !status.Quorum || status.Writes.Isolated {
+	partitioned := asked.Sub(n.c.partitionsEndAt) < statusLag // the primary then looks the same as a dead one
+	if status.Verdict.State != admin.ClusterNoWrites || partitioned {
 		return
 	}
 	machine.After(2*time.Second, func() {

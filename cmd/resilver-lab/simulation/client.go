@@ -65,3 +65,13 @@ func (c *Cluster) runClient(ctx context.Context, n *Node) {
 		}
 	}
 }
+
+// applyLoad implements Setup.BusyReplicas. A replica then needs about four fifths of the time between two commits.
+func (n *Node) applyLoad() {
+	if n.c.BusyReplicas {
+		n.DataDisk.SyncTime = 2 * time.Millisecond
+		if st, _ := n.Server(); st.Channel != nil && st.Channel.Unapplied < 20 {
+			n.DataDisk.SyncTime = 280 * time.Millisecond
+		}
+	}
+}

@@ -42,7 +42,8 @@ type Cluster struct {
 	trace   trace
 	failure string // the first failed check
 
-	skipsDataCheck bool
+	skipsDataCheck  bool
+	partitionsEndAt time.Time
 
 	clients       clients
 	leases        leaseHistory

@@ -87,6 +87,7 @@ const (
 // Partition drops the packets between the node and others for d. If ports are given, it drops only theirs.
 func (n *Node) Partition(others []*Node, direction Direction, d time.Duration, ports ...uint16) {
 	n.c.note("%s is cut off from %v %s for %s; ports: %v", n.Name, others, direction, d, ports)
+	n.c.disturbNetwork(d)
 	if len(ports) == 0 {
 		ports = []uint16{0}
 	}
@@ -116,3 +117,18 @@ func (n *Node) Others() (others []*Node) {
 }
 
 func (n *Node) String() string { return n.Name }
+
+// Delay delays the packets from the node to others by up to delay, for d. If port is not 0, it delays only its packets.
+func (n *Node) Delay(others []*Node, port uint16, delay, d time.Duration) {
+	n.c.note("packets from %s to %v take up to %s for %s; port: %d", n, others, delay, d, port)
+	n.c.disturbNetwork(d + delay)
+	for _, other := range others {
+		n.c.m.Slow(n.Host, other.Host, port, delay, d)
+	}
+}
+
+func (c *Cluster) disturbNetwork(d time.Duration) {
+	if end := machine.Now().Add(d); end.After(c.partitionsEndAt) {
+		c.partitionsEndAt = end
+	}
+}

@@ -106,8 +106,8 @@ func (n *Node) hooks() mysqlsim.Hooks {
 			if s.User != sidecarAccount {
 				return nil
 			}
-			n.afterSidecarStatement()
-			step := &Step{Node: n, Name: "has run " + shapeOf(s.Text), CanFail: true}
+			changed := n.afterSidecarStatement()
+			step := &Step{Node: n, Name: "has run " + shapeOf(s.Text), ChangedServer: changed, CanFail: true}
 			if c.step(step); step.Err != nil {
 				c.trace.add(n.Name, "the reply is lost")
 				return mysqlsim.ErrDisconnect

@@ -3,105 +3,77 @@
 package simulation
 
 import (
-	"hash/fnv"
-	"math"
 	"slices"
 	"time"
 
 	"resilver/cmd/resilver-lab/simulation/machine"
-	"resilver/watchdog/mysql/mysqlsim"
 )
 
-// schedule injects random faults. Each run uses only some kinds of faults, and only some kinds of steps, so that these
-// meet often. A run with all of them would rarely get far into any procedure.
+// calmTime is how long after the last fault resilver may still be busy with it.
+const calmTime = 45 * time.Second
+
+// schedule injects random faults, in episodes. Each run uses only some kinds of faults, so that these meet often.
 type schedule struct {
 	*Cluster
 	kinds []faultKind
-	// hotSteps is the fraction of the kinds of steps at which faults are injected, and salt selects them.
-	hotSteps   float64
-	salt       uint64
-	stepBudget int // how many more faults the steps of this episode may get
 
 	faultsEndAt time.Time
 	commands    int      // the operators' commands that are still running
 	undo        []func() // what the operators have to put right again
 }
 
-// runSchedule injects episodes of faults, and then checks that the cluster recovers.
-func runSchedule(c *Cluster) {
-	s := &schedule{Cluster: c, hotSteps: pick(c.rand, 0, 0.05, 0.15, 0.4), salt: c.rand.Uint64()}
-	share := pick(c.rand, 0.15, 0.3, 0.6)
-	for !slices.ContainsFunc(s.kinds, func(k faultKind) bool { return k.changesRole }) {
-		s.kinds = slices.DeleteFunc(slices.Clone(faultKinds), func(faultKind) bool { return !chance(c.rand, share) })
-	}
+// runSchedule plays some episodes, and checks after most of them that the cluster recovers.
+func runSchedule(c *Cluster, episodes []func(*schedule)) {
+	s := &schedule{Cluster: c}
+	share := pick(c.rand, 0.2, 0.4, 0.7)
+	s.kinds = slices.DeleteFunc(slices.Clone(faultKinds), func(faultKind) bool { return !chance(c.rand, share) })
 
-	c.OnStep = s.atStep
-	for range 3 + c.rand.IntN(6) {
-		s.runEpisode()
+	for left := 3 + c.rand.IntN(4); left > 0 && !c.Failed(); left-- {
+		pick(c.rand, episodes...)(s)
+		c.OnStep = nil
+		if left == 1 || chance(c.rand, 0.7) {
+			s.recover()
+		}
 	}
-	c.OnStep = nil
-	s.recover()
 }
 
-// runEpisode injects a few faults close together, and then leaves resilver some time.
-func (s *schedule) runEpisode() {
-	s.stepBudget = s.rand.IntN(4)
-	for range pick(s.rand, 1, 1, 2, 2, 3, 4) {
-		s.inject(s.pickTarget(nil))
-		s.Sleep(pick(s.rand, 0, s.between(0, time.Second), s.between(0, 5*time.Second), s.between(0, 20*time.Second)))
+// pickKind returns one of this run's kinds of faults that has the effect, or else any other that has it.
+func (s *schedule) pickKind(wanted effect) faultKind {
+	lacksEffect := func(k faultKind) bool { return k.effect&wanted == 0 }
+	kinds := slices.DeleteFunc(slices.Clone(s.kinds), lacksEffect)
+	if len(kinds) == 0 {
+		kinds = slices.DeleteFunc(slices.Clone(faultKinds), lacksEffect)
 	}
-	s.Sleep(s.between(5*time.Second, 40*time.Second))
+	return pick(s.rand, kinds...)
 }
 
-// pickTarget prefers the primary, and the node that is taking a step, if there is one.
-func (s *schedule) pickTarget(stepping *Node) *Node {
-	if stepping != nil && chance(s.rand, 0.5) {
-		return stepping
-	}
+// pickTarget prefers the primary.
+func (s *schedule) pickTarget() *Node {
 	if chance(s.rand, 0.35) {
 		return s.Primary()
 	}
 	return pick(s.rand, s.Members...)
 }
 
-func (s *schedule) inject(n *Node) {
-	kind := pick(s.rand, s.kinds...)
-	if s.Failed() || kind.needsServer && n.isArbiter {
-		return
+// pickDuration returns times on either side of resilver's timeouts.
+func (s *schedule) pickDuration() time.Duration {
+	return pick(s.rand, s.between(0, 3*time.Second), s.between(3*time.Second, 20*time.Second), s.between(15*time.Second, 70*time.Second))
+}
+
+// inject injects a random fault that has the effect.
+func (s *schedule) inject(wanted effect, n *Node, d time.Duration) {
+	if kind := s.pickKind(wanted); !s.Failed() && !(kind.needsServer && n.isArbiter) {
+		kind.inject(s, n, s.lasting(d))
 	}
-	d := pick(s.rand, s.between(0, 3*time.Second), s.between(3*time.Second, 20*time.Second), s.between(15*time.Second, 90*time.Second))
+}
+
+// lasting records that a fault begins now, and returns its duration for the trace.
+func (s *schedule) lasting(d time.Duration) time.Duration {
 	d = d.Round(time.Millisecond)
 	if end := machine.Now().Add(d); end.After(s.faultsEndAt) {
 		s.faultsEndAt = end
 	}
-	kind.inject(s, n, d)
-}
-
-// atStep interrupts a sidecar at the kinds of steps that this run has selected.
-func (s *schedule) atStep(step *Step) {
-	hash := fnv.New64a()
-	hash.Write([]byte(step.Name))
-	hot := s.hotSteps
-	if step.CanFail { // there are fewer kinds of statements, and they matter more
-		hot *= 2
-	}
-	if float64((hash.Sum64()^s.salt)*0x9e3779b97f4a7c15)/math.MaxUint64 >= hot || s.stepBudget == 0 || chance(s.rand, 0.5) {
-		return
-	}
-
-	s.stepBudget--
-	s.note("at the step: %s %s", step.Node, step.Name)
-	switch {
-	case step.CanFail && chance(s.rand, 0.4):
-		step.Err = pick[error](s.rand, mysqlsim.ErrDisconnect, &mysqlsim.Error{Number: 1317, Message: "Query execution was interrupted"})
-	case chance(s.rand, 0.4):
-		step.Node.KillSidecar(s.between(0, 10*time.Second).Round(time.Millisecond))
-	default:
-		s.inject(s.pickTarget(step.Node))
-	}
-	if chance(s.rand, 0.5) {
-		s.inject(s.pickTarget(step.Node))
-	}
+	return d
 }
 
 // operate runs an operator's work in the background.
@@ -113,15 +85,26 @@ func (s *schedule) operate(work func()) {
 	}()
 }
 
+func (s *schedule) whyOperatorsAreBusy() string {
+	if s.commands > 0 {
+		return "one is still running"
+	}
+	return ""
+}
+
 // recover waits for the end of the faults. The operators then only undo what they have done themselves.
 func (s *schedule) recover() {
 	s.Sleep(s.faultsEndAt.Sub(machine.Now()))
 	s.note("the faults have ended")
 	s.waitFor(operatorPatience, s.whyOperatorsAreBusy) // a scan, for one, waits for a stopped thread
+	if len(s.undo) > 0 {
+		s.checkLetsGo()
+	}
 
 	for _, undo := range s.undo {
 		undo()
 	}
+	s.undo = nil
 	s.Await("the operators have started their threads again", recoveryTimeout, func() (reason string) {
 		for _, n := range s.Nodes {
 			if n.StartThread(); n.intent.stopped != "" {
@@ -132,11 +115,17 @@ func (s *schedule) recover() {
 	})
 	s.Await("the operators' commands have ended", recoveryTimeout, s.whyOperatorsAreBusy)
 	s.AwaitHealthy()
+	s.note("the cluster is healthy")
 }
 
-func (s *schedule) whyOperatorsAreBusy() string {
-	if s.commands > 0 {
-		return "one is still running"
-	}
-	return ""
+// checkLetsGo checks that resilver holds no thread while only an operator can help, because the manual tells the
+// operator to leave a held thread alone.
+func (s *schedule) checkLetsGo() {
+	s.Sleep(10 * time.Second)
+	s.Await("resilver leaves the threads to the operator", calmTime, func() string {
+		if st, _ := s.Primary().Server(); !st.Writable || s.commands > 0 || slices.ContainsFunc(s.Nodes, (*Node).hasStoppedThread) {
+			return ""
+		}
+		return s.whyThreadsAreHeld()
+	})
 }

@@ -11,41 +11,53 @@ import (
 
 // faultKind is something that can happen to a node for about the duration d.
 type faultKind struct {
-	inject      func(s *schedule, n *Node, d time.Duration)
+	effect      effect
 	needsServer bool
-	changesRole bool // it can lead to a switchover or failover; every run has such a kind
+	inject      func(s *schedule, n *Node, d time.Duration)
 }
+
+// effect is what the episodes choose a fault by.
+type effect uint8
+
+const (
+	stopsWrites effect = 1 << iota // on the primary, it leads to a failover
+	degrades                       // the node goes on working, but badly
+	obstructs                      // it keeps a replica from replicating until somebody acts
+	disturbs                       // none of these
+
+	anyEffect = stopsWrites | degrades | obstructs | disturbs
+)
 
 var faultKinds = []faultKind{
 	// Processes and hosts.
-	{changesRole: true, needsServer: true, inject: func(_ *schedule, n *Node, d time.Duration) { n.KillServer(d) }},
-	{changesRole: true, needsServer: true, inject: func(_ *schedule, n *Node, d time.Duration) { n.StopService(d) }},
-	{changesRole: true, needsServer: true, inject: func(_ *schedule, n *Node, d time.Duration) { n.Freeze("mysqld", n.Mysqld, d) }},
-	{changesRole: true, inject: func(_ *schedule, n *Node, d time.Duration) { n.PowerCycle(d) }},
-	{changesRole: true, inject: (*schedule).suspend},
-	{changesRole: true, inject: (*schedule).crashTogether},
-	{inject: func(_ *schedule, n *Node, d time.Duration) { n.KillSidecar(d) }},
-	{inject: func(_ *schedule, n *Node, d time.Duration) { n.StopSidecar(d) }},
-	{inject: func(_ *schedule, n *Node, d time.Duration) { n.Freeze("the sidecar", n.Sidecar, d) }},
-	{inject: func(_ *schedule, n *Node, d time.Duration) { n.Freeze("the fence process", n.Supervisor, d) }},
+	{stopsWrites, true, func(_ *schedule, n *Node, d time.Duration) { n.KillServer(d) }},
+	{stopsWrites, true, func(_ *schedule, n *Node, d time.Duration) { n.StopService(d) }},
+	{stopsWrites, true, func(_ *schedule, n *Node, d time.Duration) { n.Freeze("mysqld", n.Mysqld, d) }},
+	{stopsWrites, false, func(_ *schedule, n *Node, d time.Duration) { n.PowerCycle(d) }},
+	{stopsWrites, false, (*schedule).suspend},
+	{disturbs, false, func(_ *schedule, n *Node, d time.Duration) { n.KillSidecar(d) }},
+	{disturbs, false, func(_ *schedule, n *Node, d time.Duration) { n.StopSidecar(d) }},
+	{disturbs, false, func(_ *schedule, n *Node, d time.Duration) { n.Freeze("the sidecar", n.Sidecar, d) }},
+	{disturbs, false, func(_ *schedule, n *Node, d time.Duration) { n.Freeze("the fence process", n.Supervisor, d) }},
 
 	// The network.
-	{changesRole: true, inject: func(_ *schedule, n *Node, d time.Duration) { n.Isolate(d) }},
-	{inject: (*schedule).partition},
-	{inject: (*schedule).slowDown},
+	{stopsWrites, false, func(_ *schedule, n *Node, d time.Duration) { n.Isolate(d) }},
+	{degrades, false, (*schedule).partition},
+	{degrades, false, (*schedule).slowDown},
+	{degrades, false, (*schedule).congest},
 
 	// Clocks and disks.
-	{inject: (*schedule).stepClock},
-	{inject: (*schedule).fillDisk},
-	{inject: (*schedule).hangDisk},
+	{degrades, false, (*schedule).stepClock},
+	{degrades, false, (*schedule).fillDisk},
+	{degrades, false, (*schedule).hangDisk},
 
 	// Clients and operators.
-	{inject: (*schedule).idle},
-	{changesRole: true, needsServer: true, inject: (*schedule).switchOver},
-	{needsServer: true, inject: (*schedule).stopThread},
-	{needsServer: true, inject: (*schedule).takeBackupLock},
-	{needsServer: true, inject: (*schedule).lockReplicationAccount},
-	{needsServer: true, inject: (*schedule).runCommand},
+	{disturbs, false, (*schedule).idle},
+	{disturbs, true, (*schedule).switchOver},
+	{disturbs, true, (*schedule).runCommand},
+	{disturbs, true, (*schedule).takeBackupLock},
+	{disturbs, true, (*schedule).stopThread},
+	{obstructs, true, (*schedule).lockReplicationAccount},
 }
 
 func (s *schedule) suspend(n *Node, d time.Duration) {
@@ -55,16 +67,6 @@ func (s *schedule) suspend(n *Node, d time.Duration) {
 	} else {
 		s.note("the hypervisor pauses %s for %s", n, d)
 		n.Pause(d)
-	}
-}
-
-// crashTogether is a cause that several servers have in common, such as a statement that crashes them.
-func (s *schedule) crashTogether(n *Node, d time.Duration) {
-	n.KillServer(d)
-	for _, other := range n.Others() {
-		if chance(s.rand, 0.5) {
-			other.KillServer(0)
-		}
 	}
 }
 
@@ -81,11 +83,12 @@ func (s *schedule) partition(n *Node, d time.Duration) {
 }
 
 func (s *schedule) slowDown(n *Node, d time.Duration) {
-	others, delay := s.someOthers(n), pick(s.rand, 50*time.Millisecond, 500*time.Millisecond, 4*time.Second)
-	s.note("packets from %s to %v take up to %s for %s", n, others, delay, d)
-	for _, other := range others {
-		s.m.Slow(n.Host, other.Host, delay, d)
-	}
+	n.Delay(s.someOthers(n), 0, pick(s.rand, 50*time.Millisecond, 500*time.Millisecond, 4*time.Second), d)
+}
+
+// congest delays what the node's sidecar sends to its peers, as when a clone fills a queue that replication does not use.
+func (s *schedule) congest(n *Node, d time.Duration) {
+	n.Delay(n.Others(), peerPort, s.between(time.Second, 10*time.Second).Round(time.Millisecond), d)
 }
 
 // stepClock makes a host's clock wrong, until NTP sets it right.
@@ -134,6 +137,12 @@ func (s *schedule) switchOver(n *Node, _ time.Duration) {
 	args := []string{"switch"}
 	if target := pick(s.rand, s.Nodes...); target != s.Primary() {
 		args = append(args, target.Name)
+	}
+	if chance(s.rand, 0.7) {
+		args = append(args, "--override", "followers")
+	}
+	if !n.Sidecar.Running() {
+		n = s.Primary()
 	}
 	s.operate(func() { _, _ = n.Resilver(args...) })
 }

@@ -26,7 +26,7 @@ var (
 // TestSchedules runs random schedules on all cores. Each has a process of its own, which makes it repeatable.
 func TestSchedules(t *testing.T) {
 	if seed, isChild := childSeed(); isChild {
-		if err := json.NewEncoder(os.Stdout).Encode(Run(t, seed, nil, runSchedule)); err != nil {
+		if err := json.NewEncoder(os.Stdout).Encode(Run(t, seed, nil, func(c *Cluster) { runSchedule(c, allEpisodes) })); err != nil {
 			t.Fatal(err)
 		}
 		return

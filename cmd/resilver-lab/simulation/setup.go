@@ -35,6 +35,8 @@ type Setup struct {
 	Backups bool
 	// Replicas holds what an operator has set on a replica, by name.
 	Replicas map[string]ReplicaSettings
+	// BusyReplicas makes a replica's commits so slow that its relay log usually has unapplied transactions.
+	BusyReplicas bool
 	// Config holds further keys of resilver.yaml, each as KEY: VALUE with a dotted key.
 	Config []string
 	// NodeConfig holds such keys for single data nodes, by name.
@@ -62,6 +64,9 @@ func (s Setup) String() string {
 	if s.Backups {
 		text += ", with backups"
 	}
+	if s.BusyReplicas {
+		text += "; busy replicas"
+	}
 	return fmt.Sprintf("%s; semi-sync: %s; automatic failover: %t; replicas: %+v; %s; %s; connect retry: %s",
 		text, s.SemiSync, s.Failover, s.Replicas, strings.Join(s.Config, ", "), strings.Join(s.Options, ", "), s.ConnectRetry)
 }
@@ -83,10 +88,11 @@ func randomSetup(r *rand.Rand) Setup {
 		ConnectRetry: pick(r, time.Second, 10*time.Second, 0),
 	}
 	s.Arbiter = s.Servers == 2
+	s.BusyReplicas = chance(r, 0.5)
 	s.Failover = s.isManaged() || chance(r, 0.8)
 	s.VirtualIP = chance(r, 1.0/3)
 
-	if s.Servers > 2 && chance(r, 0.6) {
+	if s.Servers > 2 && chance(r, 0.7) {
 		s.Replicas[fmt.Sprint("db", s.Servers)] = pick(r,
 			ReplicaSettings{Delay: 20 * time.Second}, ReplicaSettings{Filter: true}, ReplicaSettings{Delay: 5 * time.Second, Filter: true})
 	}

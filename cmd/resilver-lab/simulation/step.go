@@ -16,6 +16,8 @@ type Step struct {
 	Node *Node
 	// Name is the same for all steps of a kind, such as "sends STOP REPLICA IO_THREAD".
 	Name string
+	// ChangedServer is true after a statement that has changed the server's threads, source, semi-sync or read_only.
+	ChangedServer bool
 	// CanFail is true for a statement. If OnStep then sets Err, the statement fails with it, or its reply is lost.
 	CanFail bool
 	Err     error

@@ -11,6 +11,9 @@ import (
 
 // Disk is a file system of a host. Reads always succeed, as if from the page cache.
 type Disk struct {
+	// SyncTime is the longest that a sync takes.
+	SyncTime time.Duration
+
 	host      *Host
 	dir       string
 	fullUntil time.Time
@@ -19,7 +22,7 @@ type Disk struct {
 
 // AddDisk makes everything in dir one file system.
 func (h *Host) AddDisk(dir string) *Disk {
-	d := &Disk{host: h, dir: dir}
+	d := &Disk{SyncTime: 2 * time.Millisecond, host: h, dir: dir}
 	h.disks = append(h.disks, d)
 	return d
 }
@@ -71,7 +74,7 @@ func (d *Disk) commit(operation, path string) {
 	if m.BeforeWrite != nil {
 		m.BeforeWrite(Current(), operation, path)
 	}
-	time.Sleep(m.between(100*time.Microsecond, 2*time.Millisecond))
+	time.Sleep(m.between(d.SyncTime/20, d.SyncTime))
 	d.wait()
 }
 

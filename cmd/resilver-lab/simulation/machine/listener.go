@@ -110,7 +110,7 @@ func (p *Process) dialTCP(ctx context.Context, addr netip.AddrPort) (*stream, er
 		return nil, os.NewSyscallError("connect", syscall.EHOSTUNREACH)
 	}
 
-	wait := m.latency(from, to) + m.latency(to, from)
+	wait := m.latency(from, to, addr.Port()) + m.latency(to, from, addr.Port())
 	for attempt := 0; ; attempt++ {
 		select {
 		case <-ctx.Done():

@@ -37,6 +37,7 @@ func newNetwork() network {
 type link struct {
 	cutUntil  map[uint16]time.Time // by the server's port; 0 is all ports
 	slowUntil time.Time
+	slowPort  uint16 // 0 is all ports
 	delay     time.Duration
 }
 
@@ -55,10 +56,10 @@ func (m *Machine) Cut(from, to *Host, port uint16, d time.Duration) {
 	}
 }
 
-// Slow delays the packets from one host to another by up to delay, for d.
-func (m *Machine) Slow(from, to *Host, delay, d time.Duration) {
+// Slow delays the packets from one host to another by up to delay, for d. The port is as for Cut.
+func (m *Machine) Slow(from, to *Host, port uint16, delay, d time.Duration) {
 	l := m.link(from, to)
-	l.delay, l.slowUntil = delay, Now().Add(d)
+	l.delay, l.slowPort, l.slowUntil = delay, port, Now().Add(d)
 }
 
 // reaches reports whether a packet of the service on this port would arrive now.
@@ -71,8 +72,8 @@ func (m *Machine) reaches(from, to *Host, port uint16) bool {
 }
 
 // latency returns the time that the next packet takes.
-func (m *Machine) latency(from, to *Host) time.Duration {
-	if l := m.link(from, to); Now().Before(l.slowUntil) {
+func (m *Machine) latency(from, to *Host, port uint16) time.Duration {
+	if l := m.link(from, to); Now().Before(l.slowUntil) && (l.slowPort == 0 || l.slowPort == port) {
 		return m.between(l.delay/2, l.delay)
 	}
 	return m.between(100*time.Microsecond, time.Millisecond)

@@ -106,7 +106,7 @@ func (s *stream) send(data []byte) {
 		s.peer.receive(data)
 		return
 	}
-	latency := s.owner.Host.m.latency(s.owner.Host, s.peer.owner.Host)
+	latency := s.owner.Host.m.latency(s.owner.Host, s.peer.owner.Host, s.port)
 	s.inFlight = append(s.inFlight, segment{bytes.Clone(data), Now().Add(latency)})
 	if len(s.inFlight) == 1 {
 		After(latency, s.deliver)
@@ -116,11 +116,11 @@ func (s *stream) send(data []byte) {
 // deliver passes the segments that are due to the peer. It runs again for as long as any are in flight.
 func (s *stream) deliver() {
 	from, to := s.owner.Host, s.peer.owner.Host
-	if s.err != 0 {
+	if s.err != 0 && s.retransmit > 0 { // what is on its way arrives, but nothing is sent again
 		s.inFlight = nil
 		return
 	}
-	if !from.m.reaches(from, to, s.port) {
+	if !from.m.reaches(from, to, s.port) || s.retransmit > 0 && !from.Running() {
 		if s.closed && s.retransmit == maxRetransmit && from.m.rand.IntN(30) == 0 {
 			s.err = syscall.ETIMEDOUT // the kernel gives up on a closed socket
 		}

@@ -1,0 +1,142 @@
+//go:build simulation
+
+package simulation
+
+import (
+	"hash/fnv"
+	"math"
+	"time"
+
+	"resilver/watchdog/mysql/mysqlsim"
+)
+
+// Faults at uniformly random times would rarely meet within one procedure. So an episode has a shape, and everything
+// within that is random.
+
+// allEpisodes are those of `make simulate`. One that is listed twice is twice as likely.
+var allEpisodes = []func(*schedule){
+	(*schedule).storm,
+	(*schedule).troubleInCompany, (*schedule).troubleInCompany,
+	(*schedule).absence, (*schedule).absence, (*schedule).absence,
+}
+
+// storm injects a few faults close together, and more at some kinds of steps of any sidecar.
+func (s *schedule) storm() {
+	s.disturbSteps(pick(s.rand, 0.05, 0.15, 0.4), s.rand.IntN(5))
+	for range 1 + s.rand.IntN(5) {
+		s.inject(anyEffect, s.pickTarget(), s.pickDuration())
+		s.Sleep(pick(s.rand, 0, s.between(0, time.Second), s.between(0, 5*time.Second), s.between(0, 20*time.Second)))
+	}
+	s.Sleep(s.between(5*time.Second, 30*time.Second))
+}
+
+// disturbSteps injects up to budget faults, at a random share of the kinds of steps.
+func (s *schedule) disturbSteps(share float64, budget int) {
+	salt := s.rand.Uint64()
+	s.OnStep = func(step *Step) {
+		hash := fnv.New64a()
+		hash.Write([]byte(step.Name))
+		if budget == 0 || float64((hash.Sum64()^salt)*0x9e3779b97f4a7c15)/math.MaxUint64 >= share || chance(s.rand, 0.5) {
+			return
+		}
+
+		budget--
+		s.note("at the step: %s %s", step.Node, step.Name)
+		if chance(s.rand, 0.5) {
+			s.interrupt(step, s.lasting(s.pickDuration()))
+		} else {
+			s.inject(anyEffect, pick(s.rand, step.Node, s.pickTarget()), s.pickDuration())
+		}
+	}
+}
+
+// interrupt makes a statement fail, or kills the sidecar for d.
+func (s *schedule) interrupt(step *Step, d time.Duration) {
+	if step.CanFail && chance(s.rand, 0.4) {
+		step.Err = pick[error](s.rand, mysqlsim.ErrDisconnect, &mysqlsim.Error{Number: 1317, Message: "Query execution was interrupted"})
+	} else {
+		step.Node.KillSidecar(d)
+	}
+}
+
+// troubleInCompany lets the primary fail while something else is wrong already, and lets others fail with it.
+func (s *schedule) troubleInCompany() {
+	primary := s.Primary()
+	for range s.rand.IntN(3) {
+		s.inject(degrades, pick(s.rand, primary, primary, s.pickTarget()), s.between(5*time.Second, 20*time.Second))
+	}
+	s.Sleep(s.between(0, 4*time.Second))
+
+	s.inject(stopsWrites, primary, s.between(10*time.Second, 40*time.Second))
+	share, spread := pick(s.rand, 0.3, 1, 1), pick(s.rand, 0, 0, 3*time.Second)
+	for _, n := range primary.Others() {
+		s.Sleep(s.between(0, spread))
+		switch {
+		case !chance(s.rand, share):
+		case chance(s.rand, 0.8):
+			n.KillServer(0)
+		default:
+			s.inject(anyEffect, n, s.pickDuration())
+		}
+	}
+	s.Sleep(s.between(10*time.Second, 25*time.Second))
+}
+
+// absence interrupts one sidecar in a role change. Before it returns, the cluster may move on, and put obstacles in its
+// way.
+func (s *schedule) absence() {
+	absent := pick(s.rand, s.Nodes...)
+	if last := s.Nodes[len(s.Nodes)-1]; s.Replicas[last.Name] != (ReplicaSettings{}) && chance(s.rand, 0.6) {
+		absent = last // it has the most to lose
+	}
+
+	interrupted := false
+	s.OnStep = func(step *Step) {
+		if step.Node == absent && !interrupted && chance(s.rand, interruptionRate(step)) {
+			s.note("at the step: %s %s", step.Node, step.Name)
+			s.interrupt(step, time.Hour) // until the end of the episode
+			interrupted = step.Err == nil || chance(s.rand, 0.5)
+		}
+	}
+	s.changeRole()
+	s.OnStep = nil
+
+	for range pick(s.rand, 0, 0, 1, 1, 2) {
+		s.changeRole()
+	}
+	for range pick(s.rand, 0, 1, 1, 2) {
+		s.inject(obstructs, pick(s.rand, s.Primary(), s.Primary(), absent), s.pickDuration())
+	}
+	s.Sleep(time.Second)
+
+	s.note("the sidecar on %s may start", absent)
+	absent.sidecarDownUntil = time.Time{}
+	absent.StartSidecar()
+	s.Sleep(s.between(5*time.Second, 15*time.Second))
+}
+
+// interruptionRate favours the steps that leave the server in a new state.
+func interruptionRate(step *Step) float64 {
+	if step.ChangedServer {
+		return 0.3
+	}
+	return 0.02
+}
+
+// changeRole starts a switchover or a failover, and waits a while for it to end.
+func (s *schedule) changeRole() {
+	primary := s.Primary()
+	if !s.Failover || chance(s.rand, 0.5) {
+		s.switchOver(pick(s.rand, s.Nodes...), 0)
+		s.waitFor(10*time.Second, s.whyOperatorsAreBusy)
+	} else {
+		s.inject(stopsWrites, primary, s.between(12*time.Second, 25*time.Second))
+		s.waitFor(20*time.Second, func() string {
+			if s.Primary() == primary {
+				return "there was no failover"
+			}
+			return ""
+		})
+	}
+	s.Sleep(s.between(time.Second, 4*time.Second))
+}
