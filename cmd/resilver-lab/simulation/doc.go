@@ -9,7 +9,7 @@
 //   - client.go, operator.go: who uses the cluster
 //   - faults.go, replica_faults.go, step.go: what a test can inject, and when
 //   - schedule.go, schedule_faults.go: the random schedules
-//   - expect.go: the assertions of scenarios
+//   - expect.go, expect_commits.go: the assertions of scenarios
 //   - check_*.go: what must hold in every run
 //
 // The tests are schedules_test.go, and scenarios that each show one documented behaviour.

@@ -31,6 +31,32 @@ func (c *Cluster) step(s *Step) {
 	}
 }
 
+// AtStep calls do once, at the next step of the node's sidecar whose name begins with prefix. That step waits for it. The
+// returned function waits until do has returned.
+func (n *Node) AtStep(prefix string, do func(*Step)) (await func()) {
+	c, earlier := n.c, n.c.OnStep
+	var began, ended bool
+	c.OnStep = func(s *Step) {
+		if earlier != nil {
+			earlier(s)
+		}
+		if !began && s.Node == n && strings.HasPrefix(s.Name, prefix) {
+			began = true
+			c.note("at the step: %s %s", n, s.Name)
+			do(s)
+			ended = true
+		}
+	}
+	return func() {
+		c.Await(n.Name+" "+prefix, 2*time.Minute, func() string {
+			if !ended {
+				return "it has not"
+			}
+			return ""
+		})
+	}
+}
+
 func (c *Cluster) beforeWrite(p *machine.Process, operation, path string) {
 	if n := c.nodeOf(p); n != nil && p == n.Sidecar && operation != "syncs" {
 		c.step(&Step{Node: n, Name: operation + " " + strings.Trim(filepath.Base(path), "0123456789")})
