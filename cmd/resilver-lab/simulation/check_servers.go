@@ -29,8 +29,8 @@ type serverHistory struct {
 	writableAt, replicatingAt, semiSyncAt time.Time
 	// committingSince is the start of the current run of commits without a pause.
 	committingSince, lastCommitAt time.Time
-	// unfencedAt is when neither its sidecar nor its fence process last ran.
-	unfencedAt time.Time
+	// sidecarAbsentAt is when its sidecar last did not run, and unfencedAt when its fence process did not either.
+	sidecarAbsentAt, unfencedAt time.Time
 	// mayAcknowledgeLate is set while docs/semi-sync.md allows it to acknowledge the commits of a former primary.
 	mayAcknowledgeLate bool
 	// mayBeChained is set if the primary has refused its login. It may then keep replicating through its former source.
@@ -74,6 +74,9 @@ func (n *Node) checkServer() {
 	now := machine.Now()
 	if n.Running() && !n.Sidecar.Running() && !n.Supervisor.Running() {
 		n.unfencedAt = now
+	}
+	if !n.Sidecar.Running() {
+		n.sidecarAbsentAt = now
 	}
 	if !up {
 		return

@@ -107,8 +107,8 @@ func (c *Cluster) findUntruth(status *admin.Status) string {
 // checkNoWrites fails if the status denies writes in the middle of a long run of commits.
 func (n *Node) checkNoWrites(status *admin.Status) {
 	primary, asked := n.c.Primary(), machine.Now()
-	partitioned := asked.Sub(n.c.partitionsEndAt) < statusLag // the primary then looks the same as a dead one
-	if status.Verdict.State != admin.ClusterNoWrites || partitioned {
+	mayLookDead := asked.Sub(n.c.partitionsEndAt) < statusLag || asked.Sub(primary.sidecarAbsentAt) < statusLag
+	if status.Verdict.State != admin.ClusterNoWrites || mayLookDead {
 		return
 	}
 	machine.After(2*time.Second, func() {
