@@ -28,7 +28,8 @@ func (n *Node) checkEventRunsOnce(writable bool) {
 	if n == primary || !n.HasEnabledEvent() || !primary.HasEnabledEvent() || n.whyNotFenced() != "" {
 		return
 	}
-	if writable || n.replicatingAt.After(primary.madeWritableAt) {
+	st, _ := n.Server()
+	if writable || n.replicatingAt.After(primary.madeWritableAt) && !st.SuperReadOnly { // which stops the scheduler
 		n.c.Failf("the event is enabled on %s and on the primary %s", n, primary)
 	}
 }
