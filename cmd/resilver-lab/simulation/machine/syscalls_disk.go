@@ -5,6 +5,7 @@ package machine
 import (
 	"os"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -93,6 +94,7 @@ func interceptWrites() {
 			if disk := diskOfFile(file); disk != nil {
 				disk.commit("syncs", file.Name())
 				disk.host.afterSync(file)
+				_ = os.Chtimes(file.Name(), time.Time{}, time.Now()) // the real time would make the file years old
 				return nil
 			}
 			return real(file)

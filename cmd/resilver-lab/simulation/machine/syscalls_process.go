@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	_ "resilver/watchdog/sys/privatefile" // its hook must exist before init runs
 	"resilver/watchdog/sys/proc"
 )
 
@@ -61,6 +62,11 @@ func interceptExec() {
 				return fmt.Sprint("exit status ", status)
 			}
 		}
+	})
+
+	// All processes share the real descriptor table, and no child inherits it.
+	Intercept("resilver/watchdog/sys/privatefile.leaveSharedTable", func(func() error) func() error {
+		return func() error { return nil }
 	})
 
 	// Which thread runs a goroutine differs from run to run.
