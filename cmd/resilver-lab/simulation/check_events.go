@@ -10,10 +10,10 @@ const (
 	createEvent = "CREATE EVENT shop." + eventName + " ON SCHEDULE EVERY 1 DAY DO DELETE FROM shop.t WHERE id < 0"
 )
 
-// HasEnabledEvent reports whether the server is up, and would run the event.
+// HasEnabledEvent reports whether the server is up, and would run the event. MySQL runs none under super_read_only.
 func (n *Node) HasEnabledEvent() bool {
 	st, _ := n.Server()
-	return slices.Contains(st.EnabledEvents, eventName)
+	return !st.SuperReadOnly && slices.Contains(st.EnabledEvents, eventName)
 }
 
 // EnableEvent is the step of a manual promotion that moves the event here.

@@ -136,6 +136,10 @@ func (c *Cluster) checkData() {
 	}
 	primary.checkHasAcknowledgedWrites()
 	c.checkLossIsReported()
+	c.checkNoRowIsDestroyed()
+	if c.Backups {
+		c.checkArchive()
+	}
 }
 
 // checkLossIsReported checks that no acknowledged write is gone while the status denies it.

@@ -66,6 +66,7 @@ func (n *Node) serverStarted() {
 	n.mayAcknowledgeLate = true
 	n.sidecarStartedReceiverAt = time.Time{}
 	n.allowLoginsAgain()
+	n.checkDatadir()
 	n.checkServer()
 }
 

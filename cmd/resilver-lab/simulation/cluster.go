@@ -47,6 +47,7 @@ type Cluster struct {
 
 	clients       clients
 	leases        leaseHistory
+	data          dataHistory
 	semiSyncWatch semiSyncWatch
 }
 
@@ -135,10 +136,13 @@ func (c *Cluster) startReplication() {
 func (c *Cluster) runResilver(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	n := c.nodeOf(machine.Current())
 	return cli.Program{
-		Version:   "simulated",
-		Failpoint: func(point string) { c.step(&Step{Node: n, Name: "reaches " + point}) },
-		Stdout:    stdout,
-		Stderr:    stderr,
+		Version: "simulated",
+		Failpoint: func(point string) {
+			n.checkFailpoint(point)
+			c.step(&Step{Node: n, Name: "reaches " + point})
+		},
+		Stdout: stdout,
+		Stderr: stderr,
 	}.Main(ctx, args[1:])
 }
 

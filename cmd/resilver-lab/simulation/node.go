@@ -46,6 +46,7 @@ type Node struct {
 	status   *admin.Status // the last answer of its sidecar; nil before the first
 	statusAt time.Time
 	serverHistory
+	rebuildHistory
 }
 
 func (c *Cluster) addNode(name string) *Node {
@@ -184,6 +185,9 @@ func (n *Node) logged(prefix, line string) {
 		return
 	}
 	n.c.trace.add(n.Name, "%s%s", prefix, shown)
+	if message == "rebuild ended" {
+		n.checkRebuildEnd(line)
+	}
 	if machine.Current() == n.Sidecar {
 		n.c.step(&Step{Node: n, Name: "logs " + message})
 	}

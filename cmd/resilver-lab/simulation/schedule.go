@@ -20,13 +20,14 @@ type schedule struct {
 	faultsEndAt time.Time
 	commands    int      // the operators' commands that are still running
 	undo        []func() // what the operators have to put right again
+	strayRow    int64    // the row that a fault has changed on one replica; 0 if there is none
 }
 
 // runSchedule plays some episodes, and checks after most of them that the cluster recovers.
 func runSchedule(c *Cluster, episodes []func(*schedule)) {
 	s := &schedule{Cluster: c}
 	share := pick(c.rand, 0.2, 0.4, 0.7)
-	s.kinds = slices.DeleteFunc(slices.Clone(faultKinds), func(faultKind) bool { return !chance(c.rand, share) })
+	s.kinds = slices.DeleteFunc(slices.Concat(faultKinds, dataFaultKinds), func(faultKind) bool { return !chance(c.rand, share) })
 
 	for left := 3 + c.rand.IntN(4); left > 0 && !c.Failed(); left-- {
 		pick(c.rand, episodes...)(s)
@@ -114,6 +115,7 @@ func (s *schedule) recover() {
 		return reason
 	})
 	s.Await("the operators' commands have ended", recoveryTimeout, s.whyOperatorsAreBusy)
+	s.removeStrayRow()
 	s.AwaitHealthy()
 	s.note("the cluster is healthy")
 }

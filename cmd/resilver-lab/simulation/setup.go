@@ -31,7 +31,7 @@ type Setup struct {
 	Failover bool // policy.failover is auto
 	// VirtualIP sets node.virtual_ip. The clients do not use it.
 	VirtualIP bool
-	// Backups turns on the binary log archive and hourly backups, the first after a minute. All nodes share the store.
+	// Backups turns on the binary log archive and hourly backups, which are due after a minute. All nodes share the store.
 	Backups bool
 	// Replicas holds what an operator has set on a replica, by name.
 	Replicas map[string]ReplicaSettings
@@ -88,6 +88,7 @@ func randomSetup(r *rand.Rand) Setup {
 		ConnectRetry: pick(r, time.Second, 10*time.Second, 0),
 	}
 	s.Arbiter = s.Servers == 2
+	s.Backups = chance(r, 0.2)
 	s.BusyReplicas = chance(r, 0.5)
 	s.Failover = s.isManaged() || chance(r, 0.8)
 	s.VirtualIP = chance(r, 1.0/3)

@@ -60,6 +60,15 @@ func loadDatabase(engine Engine, journal []byte) (*database, int64, error) {
 	return d, size, nil
 }
 
+// RowsInTablespace returns the ids of the rows of shop.t in the content of a file ibdata1, or nil if that is damaged.
+func RowsInTablespace(engine Engine, content []byte) []int64 {
+	d, _, err := loadDatabase(engine, content)
+	if err != nil {
+		return nil
+	}
+	return slices.Sorted(maps.Keys(d.tables["t"]))
+}
+
 // decodeLines decodes JSON lines up to the first damaged one, and returns their size.
 func decodeLines[T any](content []byte) (values []T, size int64) {
 	for line := range bytes.Lines(content) {

@@ -1,0 +1,85 @@
+//go:build simulation
+
+package simulation
+
+import (
+	"fmt"
+	"time"
+
+	"resilver/cmd/resilver-lab/simulation/machine"
+)
+
+// dataFaultKinds call for healing, or run beside it.
+var dataFaultKinds = []faultKind{
+	{inject: (*schedule).purge},
+	{needsServer: true, inject: onOneReplica((*schedule).deleteRow)},
+	{needsServer: true, inject: onOneReplica((*schedule).insertRow)},
+	{needsServer: true, inject: onOneReplica((*schedule).commitErrant)},
+	{needsServer: true, inject: (*schedule).backUp},
+}
+
+// purge deletes the primary's binary logs after d, so that it can meet the other faults of the episode.
+func (s *schedule) purge(_ *Node, d time.Duration) {
+	s.operate(func() {
+		s.Sleep(d / 2)
+		_ = s.Primary().PurgeBinaryLogs()
+	})
+}
+
+// onOneReplica makes a fault change one row of one replica in a run. Invariant 7 leaves several to an operator.
+func onOneReplica(change func(s *schedule, n *Node, id int64)) func(*schedule, *Node, time.Duration) {
+	return func(s *schedule, n *Node, _ time.Duration) {
+		if n != s.Primary() && s.strayRow == 0 {
+			s.clients.lastID++
+			s.strayRow = s.clients.lastID
+			s.operate(func() { change(s, n, s.strayRow) })
+		}
+	}
+}
+
+// deleteRow stops a replica with a missing row.
+func (s *schedule) deleteRow(n *Node, id int64) {
+	_ = s.Primary().SQL(insertStatement(id, 0))
+	s.Sleep(time.Second)
+	if n != s.Primary() && n.DeleteRow(id) == nil {
+		_ = s.Primary().SQL(fmt.Sprint("UPDATE shop.t SET v = 1 WHERE id = ", id))
+	}
+}
+
+// insertRow stops a replica with a duplicate key.
+func (s *schedule) insertRow(n *Node, id int64) {
+	if n.InsertRow(id) == nil {
+		_ = s.Primary().SQL(insertStatement(id, 0))
+	}
+}
+
+func (s *schedule) commitErrant(n *Node, id int64) { _ = n.CommitErrant(id) }
+
+func (s *schedule) backUp(n *Node, _ time.Duration) {
+	if s.Backups {
+		s.operate(func() { _, _ = n.Resilver("backup") })
+	}
+}
+
+// removeStrayRow waits until all servers agree on the row that a fault has changed. resilver must heal a replica that
+// has stopped. One that keeps replicating is an operator's task, as docs/errant.md and docs/scan.md say.
+func (s *schedule) removeStrayRow() {
+	const patience = time.Minute
+	differsSince := map[*Node]time.Time{}
+	s.Await("the servers agree on the stray row", recoveryTimeout, func() (reason string) {
+		for _, n := range s.Nodes {
+			if n.lastServer.HasRow(s.strayRow) == s.Primary().lastServer.HasRow(s.strayRow) {
+				continue
+			}
+			reason = n.Name + " differs"
+			if differsSince[n].IsZero() || !n.servedSince(machine.Now().Add(-time.Second)) {
+				differsSince[n] = machine.Now()
+			}
+			if machine.Now().Sub(differsSince[n]) > patience {
+				delete(differsSince, n)
+				_, _ = n.Resilver("rebuild")
+			}
+		}
+		return reason
+	})
+}
