@@ -66,8 +66,9 @@ func (ss *session) useConnection(c *channel) bool {
 	return true
 }
 
-// killConnectionTimeout is the default of rpl_semi_sync_slave_kill_conn_timeout.
-const killConnectionTimeout = 5 * time.Second
+// killConnectionTimeout is how long STOP SLAVE waits for a source that does not answer (measured on 10.11.18). That is
+// less than rpl_semi_sync_slave_kill_conn_timeout, which 11.8 waits out.
+const killConnectionTimeout = 2 * time.Second
 
 // killDumpThread logs in to the source once more to end the dump thread, as a stopping semi-sync replica of MariaDB does.
 func (ss *session) killDumpThread(c *channel) {
