@@ -86,6 +86,9 @@ func interceptWrites() {
 					return 0, disk.allocate("write", file.Name())
 				}
 			}
+			if disk != nil {
+				disk.host.beforeAppend(file)
+			}
 			return real(file, data, offset)
 		}
 	})
