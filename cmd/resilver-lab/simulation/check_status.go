@@ -79,6 +79,7 @@ func (c *Cluster) findUntruth(status *admin.Status) string {
 
 	for _, shown := range status.Nodes {
 		n := c.Node(shown.Name)
+		n.checkServer() // an I/O thread may have connected since the last check
 		switch {
 		case shown.Health != state.HealthHealthy, n.hasJustResumed():
 		case shown.Role == state.RolePrimary && isOld(n.writableAt):
