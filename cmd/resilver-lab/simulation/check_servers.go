@@ -83,6 +83,7 @@ func (n *Node) checkServer() {
 		return
 	}
 
+	st.Writable = st.Writable && !n.writableByMistake
 	if st.Writable && !n.wasWritable {
 		n.madeWritableAt = now
 		n.intent = intent{}
@@ -201,6 +202,7 @@ func (n *Node) beforeSidecarStatement() { n.beforeStatement, _ = n.Server() }
 // afterSidecarStatement notes who has started the I/O thread, and reports whether the statement has changed anything.
 func (n *Node) afterSidecarStatement() (changed bool) {
 	st, _ := n.Server()
+	n.writableByMistake = n.writableByMistake && st.Writable
 	before, after := settingsOf(n.beforeStatement), settingsOf(st)
 	if after.receives && !before.receives {
 		n.sidecarStartedReceiverAt = machine.Now()

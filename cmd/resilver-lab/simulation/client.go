@@ -51,7 +51,7 @@ func (c *Cluster) runClient(ctx context.Context, n *Node) {
 	db := openDatabase("tcp", fmt.Sprintf("%s:%d", n.Addr, sqlPort), clientAccount, clientAccount)
 	for !c.clients.stopped {
 		time.Sleep(c.between(20*time.Millisecond, 700*time.Millisecond))
-		if st, _ := n.Server(); !st.Writable || machine.Now().Before(c.clients.idleUntil) || c.clients.stopped {
+		if st, _ := n.Server(); !st.Writable || n.writableByMistake || machine.Now().Before(c.clients.idleUntil) || c.clients.stopped {
 			continue
 		}
 

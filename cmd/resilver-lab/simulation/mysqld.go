@@ -82,6 +82,10 @@ func (n *Node) hooks() mysqlsim.Hooks {
 	return mysqlsim.Hooks{
 		Before: func(s mysqlsim.Statement) error {
 			n.checkNoBusyLoop(s)
+			if err := n.errorFor(s); err != nil {
+				time.Sleep(time.Millisecond)
+				return err
+			}
 			if strings.Contains(s.Text, "CRC32(") {
 				time.Sleep(checksumTime)
 			}

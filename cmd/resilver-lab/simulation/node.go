@@ -41,12 +41,15 @@ type Node struct {
 	sidecarDownUntil time.Time
 	// virtualIPUntil is when the kernel removes the address.
 	virtualIPUntil time.Time
+	// writableByMistake is set by MakeWritableByMistake.
+	writableByMistake bool
 
 	intent   intent
 	status   *admin.Status // the last answer of its sidecar; nil before the first
 	statusAt time.Time
 	serverHistory
 	rebuildHistory
+	statementFaults
 }
 
 func (c *Cluster) addNode(name string) *Node {

@@ -6,9 +6,11 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"resilver/cmd/resilver-lab/simulation/machine"
+	"resilver/watchdog/mysql/mysqlsim"
 )
 
 // This file has the faults that keep a replica from being up to date or eligible. They block until they are in effect.
@@ -75,4 +77,33 @@ func (c *Cluster) newInsert() string {
 func (c *Cluster) IdleClients(d time.Duration) {
 	c.note("the clients are idle for %s", d)
 	c.clients.idleUntil = machine.Now().Add(d)
+}
+
+// MakeWritableByMistake turns read_only off on a replica. Until its sidecar has undone that, no client writes to it,
+// and the checks do not take it for a primary.
+func (n *Node) MakeWritableByMistake() {
+	n.c.note("an administrator makes %s writable", n)
+	n.writableByMistake = true
+	n.c.must(n.SQL("SET GLOBAL read_only = OFF"))
+}
+
+// FailStatements makes those statements of the sidecar fail for d that contain the text.
+func (n *Node) FailStatements(text string, d time.Duration) {
+	n.c.note("on %s, statements with %q fail for %s", n, text, d)
+	n.failingText, n.failingUntil = text, machine.Now().Add(d)
+}
+
+// statementFaults is the state of FailStatements.
+type statementFaults struct {
+	failingText      string
+	failingUntil     time.Time
+	failedStatements int
+}
+
+func (f *statementFaults) errorFor(s mysqlsim.Statement) error {
+	if s.User != sidecarAccount || !machine.Now().Before(f.failingUntil) || !strings.Contains(s.Text, f.failingText) {
+		return nil
+	}
+	f.failedStatements++
+	return &mysqlsim.Error{Number: 1317, Message: "Query execution was interrupted"}
 }
