@@ -1,56 +1,78 @@
 package role
 
 import (
-	"slices"
-	"strings"
+	"context"
+	"log/slog"
 	"testing"
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/model/modeltest"
+	"resilver/watchdog/state"
 )
 
-// The modelled servers accept every login, so these results are out of date when the primary dies.
-func TestFailedLoginsRankCandidatesButNeverBlock(t *testing.T) {
-	for name, c := range map[string]struct {
-		toDB2, toDB3 model.LoginOutcome
-		candidates   []string
-		wantReason   string
-	}{
-		"one is unreachable": {model.LoginUnreachable, model.LoginOK, []string{"db3"}, "db3 cannot connect to db2"},
-		"both refuse":        {model.LoginRefused, model.LoginRefused, nil, "refused the replication login"},
-		"untested":           {model.LoginOK, model.LoginUntested, []string{"db2", "db3"}, "db2 to db3 is untested"},
-	} {
-		withFailover(t, worldOptions{semiSync: true}, func(w *world) {
-			w.reconcilerOf("db3").SetLogins(map[string]model.LoginOutcome{"db2": c.toDB2})
-			w.reconcilerOf("db2").SetLogins(map[string]model.LoginOutcome{"db3": c.toDB3})
-			r, err := w.reconcilerOf("db1").Readiness(w.ctx)
-			if err != nil || r.Ready != (c.candidates != nil) || !slices.Equal(r.Candidates, c.candidates) || !strings.Contains(r.Reason, c.wantReason) {
-				t.Fatalf("%s: %+v, %v", name, r, err)
-			}
+// fixedRecord is a cluster whose record never changes.
+type fixedRecord struct {
+	Consensus
+	record *state.PrimaryRecord
+}
 
-			w.withLock(func() { w.nodes[0].killHost(time.Hour) })
-			if primary := w.awaitNewPrimaryCommit(2 * testFailoverAfter); primary == "" || r.Ready && !slices.Contains(r.Candidates, primary) {
-				t.Errorf("%s: %q commits after %+v", name, primary, r)
-			}
-		})
+func (c fixedRecord) Primary() *state.PrimaryRecord { return c.record }
+func (fixedRecord) State() model.ConsensusState     { return model.ConsensusState{} }
+
+// truncatingPeers are sidecars whose GTID sets cannot be compared.
+type truncatingPeers struct{ Peers }
+
+func (truncatingPeers) Peer(node string) model.Peer { return truncatingPeer{name: node} }
+
+type truncatingPeer struct {
+	model.Peer
+	name string
+}
+
+func (p truncatingPeer) FailoverStatus(context.Context) (model.FailoverStatus, error) {
+	status := model.FailoverStatus{PeerState: modeltest.Server(p.name, "db1", "")}
+	status.Observation.Executed = modeltest.UUID("db1")
+	return status, nil
+}
+
+func TestFailedForecastIsNotReady(t *testing.T) {
+	record := &state.PrimaryRecord{Node: "db1", Lease: &state.PrimaryLease{Members: []string{"db2", "db3"}}}
+	r := &Reconciler{opts: Options{
+		Node:          "db1",
+		Consensus:     fixedRecord{record: record},
+		Peers:         truncatingPeers{},
+		View:          func() state.View { return state.View{} },
+		MaxLag:        func() time.Duration { return time.Minute },
+		FailoverAfter: func(context.Context) (time.Duration, state.Condition) { return time.Minute, state.Condition{} },
+		Logger:        slog.New(slog.DiscardHandler),
+	}}
+
+	if forecast, err := r.Readiness(t.Context()); err == nil || forecast == nil || forecast.Ready || forecast.Fix == "" {
+		t.Errorf("%+v, %v", forecast, err)
 	}
 }
 
-func TestUnreachableReplicaWithTheLastCommitsIsPromoted(t *testing.T) {
-	withFailover(t, worldOptions{semiSync: true}, func(w *world) {
-		db3 := w.nodeNamed("db3")
-		w.reconcilerOf("db3").SetLogins(map[string]model.LoginOutcome{"db2": model.LoginUnreachable})
-		w.withLock(func() {
-			db3.receiverStalledUntil = time.Now().Add(5 * time.Second)
-			w.faultAtStep = func(n *node) injectedFault {
-				return injectedFault{lost: n == db3 && w.currentStep == "repoints to db2"}
-			}
-		})
-		time.Sleep(2 * time.Second)
+func TestForecastWithoutReplicasNamesAFix(t *testing.T) {
+	plan := &failoverPlan{record: &state.PrimaryRecord{Node: "db1"}}
 
-		w.withLock(func() { w.nodes[0].killHost(time.Hour) })
-		if next, _ := w.awaitWritable(nil, 2*testFailoverAfter); next != "db2" {
-			t.Errorf("%q is promoted", next)
+	if found := plan.forecastCandidate(); found.Reason == "" || found.Fix == "" {
+		t.Errorf("%+v", found)
+	}
+}
+
+func TestFailoverIsNotReadyUntilTheArbiterVotes(t *testing.T) {
+	members := []string{"arbiter", "db1", "db2"}
+	for wantReady, voters := range map[bool][]string{false: members[1:], true: members} {
+		plan := &failoverPlan{
+			record:    &state.PrimaryRecord{Node: "db1", Lease: &state.PrimaryLease{Members: members}},
+			consensus: model.ConsensusState{Voters: voters},
+			replicas:  map[string]*model.FailoverStatus{"db2": {}},
+			arbiters:  map[string]*model.FailoverStatus{"arbiter": {}},
 		}
-	})
+
+		if found := plan.forecastQuorum(); (found.Reason == "") != wantReady {
+			t.Errorf("%v can vote: %+v", voters, found)
+		}
+	}
 }
