@@ -12,8 +12,8 @@ import (
 	"resilver/watchdog/state"
 )
 
-// recoveryTimeout covers a few rebuilds in a row, and the ten minutes between two failovers.
-const recoveryTimeout = 15 * time.Minute
+// recoveryTimeout covers a few rebuilds in a row, with their cooldowns.
+const recoveryTimeout = 6 * time.Minute
 
 // AwaitHealthy waits until the cluster is healthy and every status says so. It returns the primary.
 func (c *Cluster) AwaitHealthy() *Node {

@@ -10,6 +10,7 @@ import (
 
 	"resilver/config/quote"
 	"resilver/watchdog/model"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -387,14 +388,13 @@ func (r *Reconciler) FailoverStatus(ctx context.Context) (status model.FailoverS
 	return status, nil
 }
 
-// disableOldEvents disables the scheduled events of a primary that was failed over, and saves that this is done. It
-// skips MySQL under super_read_only, which neither runs events nor allows altering them. It returns an error only if
-// mysqld is unreachable; other failures are logged and not retried.
-func (r *Reconciler) disableOldEvents(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
-	lease := cmp.Or(record.Lease, r.saved.ReleasedLease)
-	if record.Node != r.opts.Node && lease != nil && (obs.Flavor == "mariadb" || !obs.SuperReadOnly) {
-		if err := r.opts.Server.SetEventsEnabled(ctx, lease.Events, false); err != nil {
-			if !r.opts.Server.Observe(ctx).Reachable {
+// disableOldEvents disables the scheduled events of a former primary, however many role changes it has missed, and saves
+// that this is done. A switchover has done it already. Failures that need an operator are logged and not retried.
+func (r *Reconciler) disableOldEvents(ctx context.Context, record *state.PrimaryRecord) error {
+	switchedOver := record.RoleChange.From == r.opts.Node && record.LastFailover() == nil
+	if !switchedOver {
+		if err := r.opts.Server.SetEventsEnabled(ctx, r.eventsLease(record).Events, false); err != nil {
+			if mysql.IsInterrupted(err) || !r.opts.Server.Observe(ctx).Reachable {
 				return err
 			}
 			r.opts.Logger.Warn("the events of this former primary are still enabled", "error", err)
@@ -402,7 +402,7 @@ func (r *Reconciler) disableOldEvents(ctx context.Context, record *state.Primary
 	}
 
 	saved := r.saved
-	saved.EventsDisabledEpoch = record.RoleChange.StartEpoch
+	saved.MayRunEvents, saved.WasWritable, saved.ManualReadOnly = false, false, false
 	r.save(saved)
 	return nil
 }

@@ -204,7 +204,7 @@ func (r *Reconciler) repoint(
 	r.opts.Threads.Forget(threads.RoleChange)
 	r.save(PersistentState{
 		RepointedEpoch:        change.StartEpoch,
-		EventsDisabledEpoch:   r.saved.EventsDisabledEpoch,
+		MayRunEvents:          r.saved.mayRunEvents(),
 		SemiSyncConfiguredFor: state.StampOf(serverStart),
 	})
 	return r.awaitConnected(ctx, record.Node, record.ServerUUID)

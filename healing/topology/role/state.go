@@ -25,8 +25,8 @@ type PersistentState struct {
 	// RepointedEpoch identifies the last role change for which this replica was repointed. If it replicates from the
 	// old primary again later, that chain is deliberate and is left alone.
 	RepointedEpoch uint64 `json:"followed,omitempty"`
-	// EventsDisabledEpoch identifies the last failover after which this former primary's events were disabled.
-	EventsDisabledEpoch uint64 `json:"retired,omitempty"`
+	// MayRunEvents is set from when this node stops being the primary until its scheduled events are disabled.
+	MayRunEvents bool `json:"may_run_events,omitempty"`
 
 	// ReleasedLease is a lease that this primary has given up, or failed to record. It is kept until the server is seen
 	// writable, so that a fenced or restarted server is still made writable, with the lease's settings.
@@ -43,6 +43,11 @@ type PersistentState struct {
 	SemiSyncOffForSource string `json:"semi_sync_off_for_source,omitempty"`
 
 	legacyHolds
+}
+
+// mayRunEvents reports whether a node that is not the primary may still have the events of one enabled.
+func (s PersistentState) mayRunEvents() bool {
+	return s.MayRunEvents || s.WasWritable || s.ManualReadOnly
 }
 
 // legacyHolds is how earlier releases recorded the threads that they had stopped.
@@ -96,10 +101,11 @@ func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Ob
 	case !obs.Reachable, record.ChangeInProgress():
 		return
 	case record != nil && record.Node != r.opts.Node, record == nil && len(obs.Sources) > 0: // a replica
+		saved.MayRunEvents = saved.mayRunEvents()
 		saved.WasWritable = false
 		saved.HadSource = false
 		saved.ManualReadOnly = false
-		if !r.mustDisableEvents(record) { // disabling the events needs ReleasedLease, which lists them
+		if !saved.MayRunEvents || !canAlterEvents(obs) { // disabling the events needs ReleasedLease, which lists them
 			saved.ReleasedLease = nil
 		}
 		if record.ManagedSemiSync() != nil && !r.semiSyncStaysOff(record, obs) { // the record decides from now on

@@ -1,6 +1,7 @@
 package role
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -103,7 +104,7 @@ func (r *Reconciler) nextReplicaTask(record *state.PrimaryRecord, obs *state.Obs
 		return taskRestoreSemiSync
 	case !record.PromotedByResilver(), obs.Writable():
 		return taskNone
-	case r.mustDisableEvents(record):
+	case r.saved.mayRunEvents() && canAlterEvents(obs) && r.eventsLease(record) != nil:
 		return taskDisableEvents
 	case len(obs.Sources) == 0 && !obs.MadeReadOnly && r.opts.ServiceManager.MayHaveLostRows(obs.StartedAt):
 		// This former primary may have lost rows in a crash. Leave it to the watchdog loop, which checks for a crash.
@@ -119,13 +120,14 @@ func (r *Reconciler) nextReplicaTask(record *state.PrimaryRecord, obs *state.Obs
 	return taskNone
 }
 
-// mustDisableEvents reports whether this node is the primary that the last failover replaced, and has yet to disable
-// its scheduled events.
-func (r *Reconciler) mustDisableEvents(record *state.PrimaryRecord) bool {
-	if record.LastFailover() == nil {
-		return false
-	}
-	return record.RoleChange.From == r.opts.Node && r.saved.EventsDisabledEpoch != record.RoleChange.StartEpoch
+// eventsLease returns the lease that lists the primary's scheduled events, or nil. Without a lease there is no failover.
+func (r *Reconciler) eventsLease(record *state.PrimaryRecord) *state.PrimaryLease {
+	return cmp.Or(record.Lease, r.saved.ReleasedLease)
+}
+
+// canAlterEvents is false for MySQL under super_read_only, which runs no event either.
+func canAlterEvents(obs *state.Observation) bool {
+	return obs.Flavor == "mariadb" || !obs.SuperReadOnly
 }
 
 // reportWaiting stores in r.waitingFor why pendingTask is not done yet, so that this node's status shows it. It clears
@@ -224,7 +226,7 @@ func (r *Reconciler) reconcile(ctx context.Context, prompted bool) (writableAt t
 	case pending == taskFenceForRestore:
 		err = r.fenceForRestore(ctx, record, &obs)
 	case pending == taskDisableEvents:
-		err = r.disableOldEvents(ctx, record, &obs)
+		err = r.disableOldEvents(ctx, record)
 	}
 
 	if err == nil {
