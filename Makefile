@@ -194,11 +194,16 @@ crash: ## inject a fault at every point of a simulated rebuild, about 2 minutes;
 # The simulation needs a patched standard library. go vet cannot check it with that, so make lint does without.
 simulation = -trimpath -vet=off -tags simulation -overlay $$(go run ./cmd/resilver-lab/simulation/overlay .lab/overlay) -timeout 0
 simulation_args = -args -traces $(CURDIR)/.lab/traces $(if $(SEED),-seed $(SEED))
+schedules = SHOW=' simulated ' CGO_ENABLED=0 .ci/gotest $@ $(simulation) -run '^TestSchedules$$' ./cmd/resilver-lab/simulation \
+	$(simulation_args) -for $(or $(FOR),3m) -runs $(or $(RUNS),0)
 
 .PHONY: simulate
 simulate: ## run whole sidecars on a simulated machine under random faults, for FOR=3m; SEED=7 RUNS=1 repeats a run
-	@SHOW=' simulated ' CGO_ENABLED=0 .ci/gotest simulate $(simulation) -run '^TestSchedules$$' ./cmd/resilver-lab/simulation \
-		$(simulation_args) -for $(or $(FOR),3m) -runs $(or $(RUNS),0)
+	@$(schedules)
+
+.PHONY: model
+model: ## like simulate, for managed semi-sync and the holds on the replication threads, with faults between any two steps
+	@$(schedules) -family semi-sync
 
 .PHONY: scenarios
 scenarios: ## run the scripted scenarios of the simulation; CASES=Arbiter selects some
@@ -300,11 +305,6 @@ proxysql: networks lab ## test resilver proxysql with switchovers and failures, 
 memory: lab versitygw ## measure the sidecars' peak memory in a backup to S3 and a restore of the cluster; DATA_MB=10737 needs 65 GB of disk
 	@SHOW='peak memory' \
 		.ci/gotest memory -tags proof -timeout 0 -run '^TestBackupMemory$$' $(e2e) -backup.mb $(or $(DATA_MB),10737)
-
-.PHONY: model
-model: ## simulate managed semi-sync and the holds on the replication threads, with faults between any two steps, for SEEDS=4000, 15 to 20 minutes; accepts SEED=7
-	@SHOW=' seeds: ' RESILVER_SEED=$(SEED) \
-		.ci/gotest model -timeout 0 -run 'ManagedSemiSyncSimulation|UnfitReplicaSimulation|HoldsSimulation|SwappedOrder' ./healing/topology/role -role.seeds $(or $(SEEDS),4000)
 
 .PHONY: deaths
 deaths: disks networks lab ## combine each replica fault with a primary failure; CASES='row-missing|purged' selects faults

@@ -5,6 +5,7 @@ package simulation
 import (
 	"flag"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -40,7 +41,7 @@ func scenario(t *testing.T, setup Setup, test func(c *Cluster)) {
 		return
 	}
 
-	result := Run(t, seed, &setup, test)
+	result := Run(t, seed, func(*rand.Rand) Setup { return setup }, test)
 	where := saveTrace(t, strings.ReplaceAll(t.Name(), "/", "-"), result.Trace)
 	if result.Failure != "" {
 		t.Errorf("%s%s\n%s", result.Failure, where, summarize(result.Trace))
@@ -72,7 +73,7 @@ func childSeed() (seed uint64, isChild bool) {
 // runChild runs one test in a new process, which makes the run repeatable, and lets it use another core.
 func runChild(test string, seed uint64) (output []byte, err error) {
 	pattern := "^" + strings.ReplaceAll(regexp.QuoteMeta(test), "/", "$/^") + "$"
-	child := exec.Command(os.Args[0], "-test.run="+pattern, "-test.timeout="+runTimeout.String(), "-traces="+*traceDir,
+	child := exec.Command(os.Args[0], "-test.run="+pattern, "-test.timeout="+runTimeout.String(), "-traces="+*traceDir, "-family="+*familyFlag,
 		"-test.gocoverdir="+flag.Lookup("test.gocoverdir").Value.String())
 	child.Env = []string{fmt.Sprint(childEnv, "=", seed), "GOMAXPROCS=1", "GOGC=400", "TZ=UTC"}
 	return child.CombinedOutput()

@@ -20,15 +20,12 @@ type Result struct {
 	Trace     string
 }
 
-// Run starts a cluster, calls scenario, and then checks the data. If setup is nil, the seed chooses one.
-func Run(t *testing.T, seed uint64, setup *Setup, scenario func(*Cluster)) (result Result) {
+// Run starts a cluster, calls scenario, and then checks the data.
+func Run(t *testing.T, seed uint64, setup func(*rand.Rand) Setup, scenario func(*Cluster)) (result Result) {
 	t.Helper()
 	machine.Run(t, seed, func(m *machine.Machine) {
 		r := rand.New(rand.NewPCG(seed, 2))
-		if setup == nil {
-			setup = new(randomSetup(r))
-		}
-		c := newCluster(m, r, *setup)
+		c := newCluster(m, r, setup(r))
 		if c.start(); !c.Failed() {
 			scenario(c)
 		}

@@ -5,6 +5,7 @@ package simulation
 import (
 	"hash/fnv"
 	"math"
+	"math/rand/v2"
 	"time"
 
 	"resilver/watchdog/mysql/mysqlsim"
@@ -13,11 +14,21 @@ import (
 // Faults at uniformly random times would rarely meet within one procedure. So an episode has a shape, and everything
 // within that is random.
 
-// allEpisodes are those of `make simulate`. One that is listed twice is twice as likely.
-var allEpisodes = []func(*schedule){
-	(*schedule).storm,
-	(*schedule).troubleInCompany, (*schedule).troubleInCompany,
-	(*schedule).absence, (*schedule).absence, (*schedule).absence,
+// family is a kind of random schedules.
+type family struct {
+	setup    func(*rand.Rand) Setup
+	episodes []func(*schedule) // one that is listed twice is twice as likely
+}
+
+var families = map[string]family{
+	"all": {randomSetup, []func(*schedule){
+		(*schedule).storm,
+		(*schedule).troubleInCompany, (*schedule).troubleInCompany,
+		(*schedule).absence, (*schedule).absence, (*schedule).absence,
+	}},
+	"semi-sync": {randomManagedSetup, []func(*schedule){
+		(*schedule).changeOfAcknowledgers, (*schedule).changeOfAcknowledgers, (*schedule).troubleInCompany,
+	}},
 }
 
 // storm injects a few faults close together, and more at some kinds of steps of any sidecar.
@@ -80,6 +91,27 @@ func (s *schedule) troubleInCompany() {
 		}
 	}
 	s.Sleep(s.between(10*time.Second, 25*time.Second))
+}
+
+// changeOfAcknowledgers makes replicas leave and join semi-sync, or makes resilver hold their threads. Faults strike
+// between any two steps of that, and one of them hits the primary.
+func (s *schedule) changeOfAcknowledgers() {
+	s.disturbSteps(0.5, s.rand.IntN(3))
+	disturb, stepsLeft := s.OnStep, 1+s.rand.IntN(40)
+	s.OnStep = func(step *Step) {
+		if stepsLeft--; stepsLeft != 0 {
+			disturb(step)
+			return
+		}
+		s.note("at the step: %s %s", step.Node, step.Name)
+		s.inject(stopsWrites, s.Primary(), s.between(10*time.Second, 40*time.Second))
+	}
+
+	for range 1 + s.rand.IntN(3) {
+		s.inject(anyEffect, pick(s.rand, s.Primary().Others()...), s.pickDuration())
+		s.Sleep(s.between(0, 15*time.Second))
+	}
+	s.Sleep(s.between(10*time.Second, 40*time.Second))
 }
 
 // absence interrupts one sidecar in a role change. Before it returns, the cluster may move on, and put obstacles in its

@@ -17,16 +17,22 @@ import (
 )
 
 var (
-	seedFlag  = flag.Uint64("seed", 0, "the first seed; 0 chooses one")
-	runsFlag  = flag.Uint64("runs", 0, "how many seeds to run; 0 runs them for -for")
-	forFlag   = flag.Duration("for", time.Minute, "how long to start new runs")
-	keepGoing = flag.Bool("keep-going", false, "go on after a failure")
+	seedFlag   = flag.Uint64("seed", 0, "the first seed; 0 chooses one")
+	runsFlag   = flag.Uint64("runs", 0, "how many seeds to run; 0 runs them for -for")
+	forFlag    = flag.Duration("for", time.Minute, "how long to start new runs")
+	familyFlag = flag.String("family", "all", "the kind of schedules")
+	keepGoing  = flag.Bool("keep-going", false, "go on after a failure")
 )
 
 // TestSchedules runs random schedules on all cores. Each has a process of its own, which makes it repeatable.
 func TestSchedules(t *testing.T) {
+	family, known := families[*familyFlag]
+	if !known {
+		t.Fatalf("there is no family %q", *familyFlag)
+	}
 	if seed, isChild := childSeed(); isChild {
-		if err := json.NewEncoder(os.Stdout).Encode(Run(t, seed, nil, func(c *Cluster) { runSchedule(c, allEpisodes) })); err != nil {
+		result := Run(t, seed, family.setup, func(c *Cluster) { runSchedule(c, family.episodes) })
+		if err := json.NewEncoder(os.Stdout).Encode(result); err != nil {
 			t.Fatal(err)
 		}
 		return
@@ -120,7 +126,8 @@ func report(t *testing.T, result Result) bool {
 	case *keepGoing:
 		t.Errorf("seed %d: %s", result.Seed, result.Failure)
 	default:
-		t.Errorf("seed %d: %s\n%srepeat it with `make simulate SEED=%[1]d RUNS=1`%[4]s", result.Seed, result.Failure, summarize(result.Trace), where)
+		t.Errorf("seed %d: %s\n%srepeat it by adding SEED=%[1]d RUNS=1 to the make command%[4]s",
+			result.Seed, result.Failure, summarize(result.Trace), where)
 	}
 	return true
 }

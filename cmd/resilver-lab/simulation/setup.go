@@ -109,3 +109,10 @@ func randomSetup(r *rand.Rand) Setup {
 	}
 	return s
 }
+
+// randomManagedSetup is randomSetup with managed semi-sync.
+func randomManagedSetup(r *rand.Rand) Setup {
+	s := randomSetup(r)
+	s.SemiSync, s.Failover = pick(r, Managed, Strict), true
+	return s
+}
