@@ -22,14 +22,13 @@ func (n *Node) EnableEvent() {
 }
 
 // checkEventRunsOnce fails if the event is enabled beside the primary's. A failover cannot disable it on the former
-// primary, so it counts only once that is writable, or replicates.
+// primary, so it counts only if that is writable. Otherwise it is checked once the cluster is healthy.
 func (n *Node) checkEventRunsOnce(writable bool) {
 	primary := n.c.Primary()
 	if n == primary || !n.HasEnabledEvent() || !primary.HasEnabledEvent() || n.whyNotFenced() != "" {
 		return
 	}
-	st, _ := n.Server()
-	if writable || n.replicatingAt.After(primary.madeWritableAt) && !st.SuperReadOnly { // which stops the scheduler
+	if writable {
 		n.c.Failf("the event is enabled on %s and on the primary %s", n, primary)
 	}
 }

@@ -58,7 +58,8 @@ func (c *Cluster) whyNotHealthy() string {
 		case n == primary && (!st.Writable || st.Channel != nil):
 			return "the primary " + n.Name + " is read-only or has a source"
 		case n == primary:
-		case n.Source() != primary && !n.mayBeChained || st.Channel == nil || !st.Channel.Connected || !st.Channel.ApplierRunning:
+		case st.Channel == nil || !st.Channel.Connected || !st.Channel.ApplierRunning,
+			n.Source() != primary && !n.mayHaveMissedChange && !n.wasRefused:
 			return n.Name + " does not replicate from the primary " + primary.Name
 		}
 	}
@@ -84,7 +85,7 @@ func (c *Cluster) saysHealthy(status admin.Status) bool {
 	status.RecentFailovers = nil // an operator has to take note of a loss
 	status.Nodes = slices.Clone(status.Nodes)
 	for i, shown := range status.Nodes {
-		if len(shown.Conditions) == 1 && shown.Reason == state.CrashLoop { // this warning lasts for ten minutes
+		if shown.Health == state.HealthHealthy && shown.Reason == state.CrashLoop { // this warning lasts for ten minutes
 			status.Nodes[i] = admin.NodeStatus{Name: shown.Name, Role: shown.Role, Health: shown.Health}
 		}
 	}

@@ -33,8 +33,9 @@ type serverHistory struct {
 	sidecarAbsentAt, unfencedAt time.Time
 	// mayAcknowledgeLate is set while docs/semi-sync.md allows it to acknowledge the commits of a former primary.
 	mayAcknowledgeLate bool
-	// mayBeChained is set if the primary has refused its login. It may then keep replicating through its former source.
-	mayBeChained bool
+	// Since it last replicated from the primary, its sidecar may have missed a role change, or has been refused a login.
+	// It may then keep replicating through its former source; see docs/limits.md.
+	mayHaveMissedChange, wasRefused bool
 
 	lastStatementAt  time.Time
 	statementsAtOnce int
@@ -106,8 +107,11 @@ func (n *Node) checkServer() {
 	}
 	n.checkEventRunsOnce(st.Writable)
 	n.c.checkSemiSync()
-	if n.Source() == n.c.Primary() {
-		n.mayAcknowledgeLate, n.mayBeChained = false, false
+	switch {
+	case n == n.c.Primary(), n.Source() == n.c.Primary() && st.Channel.Connected && st.Channel.ApplierRunning:
+		n.mayAcknowledgeLate, n.mayHaveMissedChange, n.wasRefused = false, false, false
+	case now.Sub(n.sidecarAbsentAt) < time.Second, now.Before(n.c.partitionsEndAt), !n.StateDisk.Works():
+		n.mayHaveMissedChange = true
 	}
 	if st.Channel != nil {
 		n.checkIntent(st.Channel)

@@ -122,8 +122,8 @@ func (n *Node) hooks() mysqlsim.Hooks {
 			if user == replicationAccount {
 				n.checkLogin(c.nodeAt(from), replica, err)
 			}
-			if client := c.nodeAt(from); err != nil && client != nil && client.Source() != n {
-				client.mayBeChained = true
+			if client := c.nodeAt(from); err != nil && client != nil && !replica {
+				client.wasRefused = true
 			}
 		},
 		Unknown: func(text string, err error) { c.Failf("the simulated mysqld does not know %q: %v", text, err) },

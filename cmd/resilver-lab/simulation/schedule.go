@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/simulation/machine"
+	"resilver/watchdog/state"
 )
 
 // calmTime is how long after the last fault resilver may still be busy with it.
@@ -27,7 +28,7 @@ type schedule struct {
 func runSchedule(c *Cluster, episodes []func(*schedule)) {
 	s := &schedule{Cluster: c}
 	share := pick(c.rand, 0.2, 0.4, 0.7)
-	s.kinds = slices.DeleteFunc(slices.Concat(faultKinds, dataFaultKinds), func(faultKind) bool { return !chance(c.rand, share) })
+	s.kinds = slices.DeleteFunc(slices.Clone(faultKinds), func(faultKind) bool { return !chance(c.rand, share) })
 
 	for left := 3 + c.rand.IntN(4); left > 0 && !c.Failed(); left-- {
 		pick(c.rand, episodes...)(s)
@@ -105,6 +106,9 @@ func (s *schedule) recover() {
 	for _, undo := range s.undo {
 		undo()
 	}
+	if len(s.undo) > 0 {
+		s.resumeRefusedReplicas()
+	}
 	s.undo = nil
 	s.Await("the operators have started their threads again", recoveryTimeout, func() (reason string) {
 		for _, n := range s.Nodes {
@@ -118,6 +122,23 @@ func (s *schedule) recover() {
 	s.removeStrayRow()
 	s.AwaitHealthy()
 	s.note("the cluster is healthy")
+}
+
+// resumeRefusedReplicas does what `resilver status` advises for a replica whose source change a refused login has ended.
+func (s *schedule) resumeRefusedReplicas() {
+	s.waitFor(10*time.Second, s.whyNotHealthy)
+	for _, n := range s.Nodes {
+		own := n.ownStatus()
+		switch st, _ := n.Server(); {
+		case !n.wasRefused, own == nil, n.hasStoppedThread():
+		case st.Channel == nil && own.Reason == state.NoSource:
+			_, _ = n.Resilver("rejoin")
+		case st.Channel != nil && !st.Channel.ReceiverRunning && n.showsStopWithoutHold():
+			s.note("an operator starts replication on %s", n)
+			n.mayAcknowledgeLate = true
+			_ = n.SQL(s.Say("START REPLICA"))
+		}
+	}
 }
 
 // checkLetsGo checks that resilver holds no thread while only an operator can help, because the manual tells the

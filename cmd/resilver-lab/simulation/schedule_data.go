@@ -9,14 +9,7 @@ import (
 	"resilver/cmd/resilver-lab/simulation/machine"
 )
 
-// dataFaultKinds call for healing, or run beside it.
-var dataFaultKinds = []faultKind{
-	{inject: (*schedule).purge},
-	{needsServer: true, inject: onOneReplica((*schedule).deleteRow)},
-	{needsServer: true, inject: onOneReplica((*schedule).insertRow)},
-	{needsServer: true, inject: onOneReplica((*schedule).commitErrant)},
-	{needsServer: true, inject: (*schedule).backUp},
-}
+// This file has the faults that call for healing, or run beside it.
 
 // purge deletes the primary's binary logs after d, so that it can meet the other faults of the episode.
 func (s *schedule) purge(_ *Node, d time.Duration) {

@@ -58,6 +58,14 @@ var faultKinds = []faultKind{
 	{disturbs, true, (*schedule).takeBackupLock},
 	{disturbs, true, (*schedule).stopThread},
 	{obstructs, true, (*schedule).lockReplicationAccount},
+	{obstructs, true, (*schedule).lockReplicationAccountEverywhere},
+
+	// The data.
+	{obstructs, false, (*schedule).purge},
+	{disturbs, true, onOneReplica((*schedule).deleteRow)},
+	{disturbs, true, onOneReplica((*schedule).insertRow)},
+	{disturbs, true, onOneReplica((*schedule).commitErrant)},
+	{disturbs, true, (*schedule).backUp},
 }
 
 func (s *schedule) suspend(n *Node, d time.Duration) {
@@ -177,6 +185,12 @@ func (s *schedule) lockReplicationAccount(n *Node, _ time.Duration) {
 			return ""
 		})
 	})
+}
+
+func (s *schedule) lockReplicationAccountEverywhere(_ *Node, d time.Duration) {
+	for _, n := range s.Nodes {
+		s.lockReplicationAccount(n, d)
+	}
 }
 
 var commands = [][]string{
