@@ -108,8 +108,8 @@ func TestSwitchoverBetweenTwoServers(t *testing.T) {
 		db1.Switch()
 		c.expectPrimary(c.AwaitHealthy(), db2)
 
-		arbiter.PowerCycle(20 * time.Second)
-		c.Sleep(5 * time.Second) // it may have been the Raft leader
+		arbiter.PowerCycle(30 * time.Second)
+		c.Sleep(15 * time.Second) // it may have been the Raft leader, or about to become that
 		db1.Switch()
 		c.expectPrimary(c.AwaitHealthy(), db1)
 	})

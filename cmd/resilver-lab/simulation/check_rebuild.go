@@ -34,6 +34,8 @@ type rebuildHistory struct {
 	lastServer *mysqlsim.Server // it keeps its rows after its end
 	lastData   os.FileInfo
 	hadCause   bool // when its last rebuild began
+	// notDurable is set by a scenario after it has chosen settings with which a crash can lose rows.
+	notDurable bool
 	stopBegan  time.Time
 	// criticalIn is the sidecar that has stopped the server for a rebuild that is not verified yet, or nil.
 	criticalIn *machine.Process
@@ -77,7 +79,7 @@ func (n *Node) hasCauseForRebuild() bool {
 	c := n.c
 	primary := c.Primary().lastServer
 	hasErrantRow := slices.ContainsFunc(n.lastServer.Rows(), func(id int64) bool { return !primary.HasRow(id) })
-	return hasErrantRow || c.data.logsDiscarded || len(c.data.strayRows) > 0
+	return hasErrantRow || n.notDurable || c.data.logsDiscarded || len(c.data.strayRows) > 0
 }
 
 // enterCritical is invariants 1 and 2: only one node at a time, and not the primary, is between stop and verify.

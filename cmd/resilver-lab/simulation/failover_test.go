@@ -94,6 +94,11 @@ func TestBlockedFailoverChangesNothingAndNamesTheFix(t *testing.T) {
 	semiSync := func() Setup { return failoverSetup(mysqlsim.MySQL, OptionFiles) }
 	filtered := semiSync()
 	filtered.Replicas = map[string]ReplicaSettings{"db3": {Filter: true}}
+	exclude := func(n *Node) {
+		n.c.writeFile(n.configFile(), 0o644, append(n.config(), "node.candidate: never")...)
+		n.StopSidecar(time.Second)
+		n.c.Sleep(5 * time.Second)
+	}
 
 	inParallel(t)
 	for name, test := range map[string]struct {
@@ -103,7 +108,7 @@ func TestBlockedFailoverChangesNothingAndNamesTheFix(t *testing.T) {
 		options []string // of the `resilver switch` that completes the failover; nil if none does
 	}{
 		"a pause":           {semiSync(), func(db1, _, _ *Node) { db1.c.pauseAutomation() }, "resilver resume", []string{}},
-		"no candidate":      {neverPromoting(semiSync(), "db2", "db3"), func(_, _, _ *Node) {}, "promote a replica manually", nil},
+		"no candidate":      {semiSync(), func(_, db2, db3 *Node) { exclude(db2); exclude(db3) }, "promote a replica manually", nil},
 		"a replica is down": {semiSync(), func(_, _, db3 *Node) { db3.KillServer(time.Hour) }, "--lose", []string{"--lose"}},
 		"only a filtered replica is up to date": {
 			filtered, func(db1, db2, _ *Node) { db2.CutReplication(db1, time.Hour) }, "--lose", []string{"--lose"},

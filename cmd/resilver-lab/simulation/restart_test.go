@@ -17,6 +17,7 @@ const restartWait = 30 * time.Second
 // crashLosingRows makes the host lose its last two seconds of commits, which the replicas have.
 func (n *Node) crashLosingRows(down time.Duration) {
 	n.c.must(n.SQL("SET GLOBAL sync_binlog = 0", "SET GLOBAL innodb_flush_log_at_trx_commit = 2"))
+	n.notDurable = true
 	n.c.Sleep(2 * time.Second)
 	n.PowerCycle(down)
 }
@@ -25,6 +26,7 @@ func (n *Node) crashLosingRows(down time.Duration) {
 func (c *Cluster) relaxDurability(nodes ...*Node) {
 	for _, n := range nodes {
 		c.must(n.SQL("SET GLOBAL innodb_flush_log_at_trx_commit = 0"))
+		n.notDurable = true
 	}
 	c.Sleep(35 * time.Second) // until the sidecars have read it
 }
