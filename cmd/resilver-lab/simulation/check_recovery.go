@@ -98,7 +98,7 @@ func (c *Cluster) saysHealthy(status admin.Status) bool {
 // whyThreadsAreHeld returns "" if no sidecar says that it holds a replication thread.
 func (c *Cluster) whyThreadsAreHeld() string {
 	for _, n := range c.Nodes {
-		if own := n.ownStatus(); own != nil && own.ThreadHolders != (state.ThreadHolders{}) {
+		if own := n.ownStatus(); own != nil && own.Rebuild == nil && own.ThreadHolders != (state.ThreadHolders{}) {
 			return fmt.Sprintf("the sidecar on %s holds threads: %+v", n, own.ThreadHolders)
 		}
 	}

@@ -34,7 +34,8 @@ func (c *Cluster) checkSemiSync() {
 	if !st.Writable || !primary.Mysqld.Running() || len(c.clients.writes) == 0 {
 		return
 	}
-	if c.SemiSync == Strict && st.RequiredAcks == 0 {
+	// Fencing turns semi-sync off while SET read_only waits for commits, and already blocks new ones.
+	if c.SemiSync == Strict && st.RequiredAcks == 0 && primary.lastCommitAt.Sub(primary.semiSyncAt) > watchInterval {
 		c.Failf("%s commits without a replica in strict mode", primary)
 	}
 

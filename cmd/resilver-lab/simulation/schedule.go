@@ -3,7 +3,10 @@
 package simulation
 
 import (
+	"cmp"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"resilver/cmd/resilver-lab/simulation/machine"
@@ -120,7 +123,10 @@ func (s *schedule) recover() {
 	})
 	s.Await("the operators' commands have ended", recoveryTimeout, s.whyOperatorsAreBusy)
 	s.removeStrayRow()
-	s.AwaitHealthy()
+	s.Await("the cluster is healthy", recoveryTimeout, func() string {
+		s.overrideFilters()
+		return cmp.Or(s.whyNotHealthy(), s.whyNotProtected())
+	})
 	s.note("the cluster is healthy")
 }
 
@@ -137,6 +143,21 @@ func (s *schedule) resumeRefusedReplicas() {
 			s.note("an operator starts replication on %s", n)
 			n.mayAcknowledgeLate = true
 			_ = n.SQL(s.Say("START REPLICA"))
+		}
+	}
+}
+
+// filterOverride captures the command with which an operator lets resilver replace a filtered replica's data.
+var filterOverride = regexp.MustCompile("`resilver (\\w+ --override same-filters)`")
+
+// overrideFilters runs that command where the status asks for it. The filter is the operator's own doing.
+func (s *schedule) overrideFilters() {
+	for _, n := range s.Nodes {
+		if own := n.ownStatus(); own != nil {
+			if match := filterOverride.FindStringSubmatch(own.Hint); match != nil {
+				_, _ = n.Resilver(strings.Fields(match[1])...)
+				s.Sleep(10 * time.Second)
+			}
 		}
 	}
 }
