@@ -4,18 +4,49 @@ package simulation
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"resilver/cmd/resilver-lab/simulation/machine"
+	"resilver/watchdog/state"
 )
 
 // This file has the faults that call for healing, or run beside it.
 
-// purge deletes the primary's binary logs after d, so that it can meet the other faults of the episode.
+// healing gives a replica a cause for healing, and injects faults at the steps of whatever takes the rebuild lease next.
+func (s *schedule) healing() {
+	replicas := slices.DeleteFunc(slices.Clone(s.Nodes), func(n *Node) bool { return n == s.Primary() })
+	n := pick(s.rand, replicas...)
+	rebuild := func(s *schedule, n *Node, _ time.Duration) { s.operate(func() { _, _ = n.Resilver("rebuild") }) }
+	missPurge := func(s *schedule, n *Node, d time.Duration) {
+		n.PowerCycle(s.lasting(d))
+		s.purge(n, d)
+	}
+	pick(s.rand, rebuild, missPurge, missPurge, onOneReplica((*schedule).deleteRow), onOneReplica((*schedule).insertRow),
+		onOneReplica((*schedule).commitErrant))(s, n, s.between(5*time.Second, 20*time.Second))
+
+	s.OnStep = func(step *Step) {
+		if step.Name == "reaches preflight.begin" {
+			s.disturbSteps(pick(s.rand, 0.05, 0.15, 0.4), 1+s.rand.IntN(3))
+		}
+	}
+	s.waitFor(100*time.Second, func() string {
+		if n.status == nil || n.status.Lease == nil {
+			return "nobody has the lease"
+		}
+		return ""
+	})
+	s.Sleep(s.between(10*time.Second, 30*time.Second))
+}
+
+// purge deletes the primary's binary logs after half of d, so that it can meet the other faults of the episode. It spares
+// a running rebuild, because one that cannot catch up afterwards opens the circuit breaker.
 func (s *schedule) purge(_ *Node, d time.Duration) {
 	s.operate(func() {
 		s.Sleep(d / 2)
-		_ = s.Primary().PurgeBinaryLogs()
+		if primary := s.Primary(); primary.status != nil && primary.status.Lease == nil {
+			_ = primary.PurgeBinaryLogs()
+		}
 	})
 }
 
@@ -24,8 +55,9 @@ func onOneReplica(change func(s *schedule, n *Node, id int64)) func(*schedule, *
 	return func(s *schedule, n *Node, _ time.Duration) {
 		if n != s.Primary() && s.strayRow == 0 {
 			s.clients.lastID++
-			s.strayRow = s.clients.lastID
-			s.operate(func() { change(s, n, s.strayRow) })
+			id := s.clients.lastID
+			s.strayRow = id
+			s.operate(func() { change(s, n, id) })
 		}
 	}
 }
@@ -54,6 +86,24 @@ func (s *schedule) backUp(n *Node, _ time.Duration) {
 	}
 }
 
+// rebuildOnRequest is the operator of the replicas with a delay or a filter, which resilver never rebuilds automatically.
+// It runs until the run ends.
+func (s *schedule) rebuildOnRequest() {
+	needsRebuild := func(c state.Condition) bool { return c.Is(state.NeedsCopy) }
+	for range time.Tick(30 * time.Second) {
+		for _, n := range s.Nodes {
+			own := n.ownStatus()
+			if s.Replicas[n.Name] != (ReplicaSettings{}) && own != nil && own.Rebuild == nil && slices.ContainsFunc(own.Conditions, needsRebuild) {
+				n.rebuildManually()
+			}
+		}
+	}
+}
+
+func (n *Node) rebuildManually() {
+	_, _ = n.Resilver("rebuild", "--override", "not-delayed", "--override", "same-filters")
+}
+
 // removeStrayRow waits until all servers agree on the row that a fault has changed. resilver must heal a replica that
 // has stopped. One that keeps replicating is an operator's task, as docs/errant.md and docs/scan.md say.
 func (s *schedule) removeStrayRow() {
@@ -70,7 +120,7 @@ func (s *schedule) removeStrayRow() {
 			}
 			if machine.Now().Sub(differsSince[n]) > patience {
 				delete(differsSince, n)
-				_, _ = n.Resilver("rebuild")
+				n.rebuildManually()
 			}
 		}
 		return reason

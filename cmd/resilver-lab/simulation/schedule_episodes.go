@@ -25,7 +25,9 @@ var families = map[string]family{
 		(*schedule).storm,
 		(*schedule).troubleInCompany, (*schedule).troubleInCompany,
 		(*schedule).absence, (*schedule).absence, (*schedule).absence,
+		(*schedule).healing,
 	}},
+	"healing": {randomSetup, []func(*schedule){(*schedule).healing}},
 	"semi-sync": {randomManagedSetup, []func(*schedule){
 		(*schedule).changeOfAcknowledgers, (*schedule).changeOfAcknowledgers, (*schedule).troubleInCompany,
 	}},
