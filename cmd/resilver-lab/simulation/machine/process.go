@@ -91,8 +91,11 @@ func (p *Process) ResumedAt() time.Time { return p.frozenUntil }
 // Kill is SIGKILL. A process that kills itself must then call [Yield].
 func (p *Process) Kill() { p.exit(-1) }
 
-// Terminate is SIGTERM.
-func (p *Process) Terminate() { p.terminate() }
+// Terminate is SIGTERM. The goroutines that context.AfterFunc then starts belong to p, and not to the sender.
+func (p *Process) Terminate() {
+	defer simEnter(simEnter(p.scheduled))
+	p.terminate()
+}
 
 // Freeze is SIGSTOP, and SIGCONT after d. A process that freezes itself must then call [Yield].
 func (p *Process) Freeze(d time.Duration) {
