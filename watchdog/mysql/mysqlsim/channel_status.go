@@ -62,7 +62,7 @@ func (s *Server) replicaStatus() sqleval.Result {
 	o := c.options
 	var b rowBuilder
 	b.add("Replica_IO_State Source_Host Source_User Source_Port Connect_Retry",
-		c.receiver.state(), o["HOST"], o["USER"], o.number("PORT"), o.number("CONNECT_RETRY"))
+		yesNo(s.relayFile.waitsForSpace, "Waiting for disk space", c.receiver.state()), o["HOST"], o["USER"], o.number("PORT"), o.number("CONNECT_RETRY"))
 	b.add("Source_Log_File Read_Source_Log_Pos Relay_Source_Log_File Exec_Source_Log_Pos Relay_Log_Space",
 		c.read.LogName, max(4, c.read.End.Offset), c.applied.LogName, c.applied.End.Offset, int64(256*(1+len(c.relay))))
 	b.add("Relay_Log_File Relay_Log_Pos", filepath.Base(s.relayLogPath()), s.relayFile.size)

@@ -13,13 +13,18 @@ import (
 const fullDiskRetry = time.Minute
 
 // disk runs a file operation without the lock, and repeats it while the disk is full.
-func (s *Server) disk(operation func() error) error {
+func (s *Server) disk(operation func() error) error { return s.diskNoting(new(bool), operation) }
+
+// diskNoting is disk, and keeps waitsForSpace set while it waits.
+func (s *Server) diskNoting(waitsForSpace *bool, operation func() error) error {
+	defer func() { *waitsForSpace = false }()
 	for {
 		err := s.diskOnce(operation)
 		if !errors.Is(err, syscall.ENOSPC) || s.listeners == nil { // a server that is starting gives up
 			return err
 		}
 		s.logf("disk is full, waiting for someone to free space: %v", err)
+		*waitsForSpace = true
 		s.waitUntil(fullDiskRetry, func() bool { return false })
 	}
 }
@@ -107,15 +112,16 @@ func syncDir(path string) error {
 
 // appendFile is an open file that grows at its end. Its operations take turns.
 type appendFile struct {
-	file *os.File
-	size int64
-	busy bool
+	file          *os.File
+	size          int64
+	busy          bool
+	waitsForSpace bool
 }
 
 func (f *appendFile) exclusively(s *Server, operation func() error) error {
 	s.waitUntil(forever, func() bool { return !f.busy })
 	f.busy = true
-	err := s.disk(operation)
+	err := s.diskNoting(&f.waitsForSpace, operation)
 	f.busy = false
 	s.changed.Broadcast()
 	return err

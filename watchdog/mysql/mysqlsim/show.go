@@ -30,6 +30,8 @@ func (ss *session) show(p *parser) (reply, error) {
 	case p.accept("BINLOG", "EVENTS", "IN"):
 		table, err = s.showBinlogEvents(p)
 	case p.accept("REPLICA", "STATUS"), s.engine == MariaDB && (p.accept("SLAVE", "STATUS") || p.accept("ALL", "SLAVES", "STATUS")):
+		// MariaDB's I/O thread keeps the mutex that this needs while it waits for disk space.
+		err = ss.await(ss.state, forever, func() bool { return s.engine == MySQL || !s.relayFile.waitsForSpace })
 		table = s.replicaStatus()
 	case s.engine == MySQL && p.accept("REPLICAS"), s.engine == MariaDB && p.accept("SLAVE", "HOSTS"):
 		table = s.showReplicas()
