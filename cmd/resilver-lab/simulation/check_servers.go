@@ -133,11 +133,16 @@ func (n *Node) whyNotFenced() string {
 	switch {
 	case now.Sub(n.ResumedAt()) < resumeGrace, now.Sub(n.Mysqld.ResumedAt()) < resumeGrace:
 		return "it has just resumed"
+	case now.Before(n.c.splitBrainUntil):
+		return "an operator has made a second server writable"
 	case now.Sub(n.unfencedAt) < resumeGrace:
 		return "neither its sidecar nor its fence process was running"
 	}
 	return ""
 }
+
+// ExcuseSplitBrain lets several servers be writable for d, because an operator is about to cause that.
+func (c *Cluster) ExcuseSplitBrain(d time.Duration) { c.splitBrainUntil = machine.Now().Add(d) }
 
 // acknowledged records the OK that a client has received.
 func (c *Cluster) acknowledged(n *Node, id int64) {

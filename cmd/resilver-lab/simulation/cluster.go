@@ -43,6 +43,7 @@ type Cluster struct {
 	failure string // the first failed check
 
 	skipsDataCheck  bool
+	splitBrainUntil time.Time
 	partitionsEndAt time.Time
 
 	clients       clients

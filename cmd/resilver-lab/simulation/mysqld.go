@@ -126,8 +126,9 @@ func (n *Node) hooks() mysqlsim.Hooks {
 				client.wasRefused = true
 			}
 		},
-		Unknown: func(text string, err error) { c.Failf("the simulated mysqld does not know %q: %v", text, err) },
-		Log:     func(message string) { c.trace.add(n.Name, "mysqld: %s", message) },
+		LosesAck: func() bool { return machine.Now().Before(n.losesAcksUntil) },
+		Unknown:  func(text string, err error) { c.Failf("the simulated mysqld does not know %q: %v", text, err) },
+		Log:      func(message string) { c.trace.add(n.Name, "mysqld: %s", message) },
 	}
 }
 

@@ -39,6 +39,8 @@ type Node struct {
 	serverDownUntil time.Time
 	// sidecarDownUntil delays the next start of the sidecar.
 	sidecarDownUntil time.Time
+	// losesAcksUntil is the end of a period in which the server receives transactions, but acknowledges none.
+	losesAcksUntil time.Time
 	// virtualIPUntil is when the kernel removes the address.
 	virtualIPUntil time.Time
 	// writableByMistake is set by MakeWritableByMistake.

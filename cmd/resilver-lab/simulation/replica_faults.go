@@ -20,6 +20,12 @@ func (n *Node) CutReplication(other *Node, d time.Duration) {
 	n.Partition([]*Node{other}, Both, d, sqlPort)
 }
 
+// LoseAcknowledgements lets a semi-sync replica receive transactions for d without acknowledging any.
+func (n *Node) LoseAcknowledgements(d time.Duration) {
+	n.c.note("the acknowledgements of %s are lost for %s", n, d)
+	n.losesAcksUntil = machine.Now().Add(d)
+}
+
 // KeepSession runs statements as root, and then leaves the session idle for d, with its locks.
 func (n *Node) KeepSession(d time.Duration, statements ...string) {
 	n.c.note("a session on %s stays open for %s after %q", n, d, statements)

@@ -149,7 +149,11 @@ func (ss *session) receiveEvents(c *channel) (err error) {
 
 		s.queueEvent(c, event)
 		if event.NeedsAck && !ss.killed {
-			s.unlocked(func() { err = ss.source.sendJSON(packetOK, event.End) })
+			s.unlocked(func() {
+				if s.hooks.LosesAck == nil || !s.hooks.LosesAck() {
+					err = ss.source.sendJSON(packetOK, event.End)
+				}
+			})
 		}
 		if err != nil {
 			return err

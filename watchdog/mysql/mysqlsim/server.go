@@ -44,6 +44,8 @@ type Hooks struct {
 	After func(Statement, error) error
 	// Login is called for each login, with a nil error if it was accepted. replica is true for another server's I/O thread.
 	Login func(user, remoteAddr string, replica bool, err error)
+	// LosesAck is asked before the I/O thread acknowledges a transaction. If it returns true, nothing is sent.
+	LosesAck func() bool
 	// Unknown is called for a statement, table, column or variable that is not modelled. The client gets an error too.
 	Unknown func(text string, err error)
 	// Log reports what happens without a statement, in order and slightly later.
