@@ -68,12 +68,19 @@ func (r *Reconciler) planSwitchover(
 			return nil, model.SwitchoverResult{From: record.Node}, fmt.Errorf("compare the replicas' GTIDs: %w", err)
 		}
 
+		// If no replica has answered, the others may only have been waiting for their test login at a dead one.
+		best := ranking[0].Name
+		isWorthTrying := func(name string) bool { return name != next && !tried[name] && view.Nodes[name].Alive }
+		if i := slices.IndexFunc(replicas, isWorthTrying); i >= 0 && ranking[0].UnreachableReason != "" {
+			best = replicas[i]
+		}
+
 		// Lag may change the order at each round, so no node is tried more than twice.
-		if req.To != "" || ranking[0].Name == next || tried[next] {
+		if req.To != "" || best == next || tried[next] {
 			break
 		}
 		tried[next] = true
-		next = ranking[0].Name
+		next = best
 	}
 
 	facts.startsReadOnly.value, facts.startsReadOnly.err = r.opts.ServiceManager.CanStartReadOnly(ctx, facts.primaryNow)
