@@ -1,0 +1,64 @@
+//go:build simulation
+
+package simulation
+
+import (
+	"testing"
+	"time"
+
+	"resilver/cmd/resilver-lab/simulation/machine"
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql/mysqlsim"
+)
+
+// beginSlowRebuild rebuilds a replica whose mysqld then needs long to start. It returns when the swap has begun.
+func (n *Node) beginSlowRebuild() {
+	n.serverDownUntil = machine.Now().Add(time.Hour)
+	n.MustRun("rebuild")
+	n.c.Await("the swap has begun", time.Minute, func() string {
+		if lease := n.c.Primary().Status().Lease; lease == nil || lease.Phase != model.PhaseCritical {
+			return "it has not"
+		}
+		return ""
+	})
+}
+
+// The only replica is promoted in the usual time, although a scan or a restart holds its threads.
+func TestFailoverPreemptsHolds(t *testing.T) {
+	inParallel(t)
+	for command, step := range map[string]string{"scan": "has run STOP", "restart": "logs restart started"} {
+		t.Run(command, func(t *testing.T) {
+			onBothEngines(t, Setup{Servers: 2, Arbiter: true, SemiSync: Asynchronous, Failover: true}, func(c *Cluster) {
+				db1, db2 := c.Node("db1"), c.Node("db2")
+				if command == "scan" { // it stops the SQL thread only to repair a row
+					c.must(db2.changeLocally("UPDATE shop.t SET v = 0 WHERE id = 1"))
+				}
+				failed := db2.AtStep(step, func(*Step) { db1.PowerCycle(30 * time.Second) })
+				go func() { _, _ = db2.Resilver(command) }()
+				failed()
+
+				db2.AwaitWritable(12 * time.Second)
+				c.AwaitHealthy()
+			})
+		})
+	}
+}
+
+// An earlier release recorded in role.json that it had stopped the threads.
+func TestThreadsStoppedByAnEarlierReleaseAreRestarted(t *testing.T) {
+	inParallel(t)
+	for name, test := range map[string]struct{ stop, saved string }{
+		"for a role change": {"STOP REPLICA", `{"stopped": true, "applied": true}`},
+		"to reconnect":      {"STOP REPLICA IO_THREAD", `{"reconnecting": true}`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			scenario(t, Setup{Engine: mysqlsim.MySQL, Servers: 3, SemiSync: Asynchronous, Failover: true}, func(c *Cluster) {
+				db2 := c.Node("db2")
+				db2.KillSidecar(time.Second)
+				c.must(db2.SQL(test.stop))
+				c.writeFile(db2.path("state/role.json"), 0o600, test.saved)
+				c.Await("db2 replicates again", 15*time.Second, c.whyNotHealthy)
+			})
+		})
+	}
+}
