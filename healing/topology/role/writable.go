@@ -142,6 +142,13 @@ func (r *Reconciler) undoPromotion(ctx context.Context) error {
 	}
 	r.disconnectClients(ctx, demoted)
 	demoted.Release(ctx)
+
+	if obs := r.opts.Server.Observe(ctx); canAlterEvents(&obs) { // the promotion may have enabled them
+		settings, err := r.opts.Server.PrimarySettings(ctx)
+		if err := errors.Join(err, r.opts.Server.SetEventsEnabled(ctx, settings.Events, false)); err != nil {
+			r.opts.Logger.Warn("the events of this former primary are still enabled", "error", err)
+		}
+	}
 	r.save(PersistentState{})
 	r.opts.TriggerProbe()
 	return nil
