@@ -107,6 +107,7 @@ var defects = map[string]struct {
 	"a delay":          {func(db2, _ *Node) { sourceOf(db2).Delay = time.Hour }, [3]string{refused, refused, refused}},
 	"candidate: never": {withCondition(state.NotCandidate), [3]string{refused, refused, refused}},
 	"rows that differ": {withCondition(state.RowsDiffer), [3]string{refused, refused, refused}},
+	"a missing table":  {withCondition(state.ObjectsMissing), [3]string{refused, refused, refused}},
 	"extra rows":       {withCondition(state.RowsExtra), [3]string{refused, first, first}},
 	"a crash":          {withCondition(state.CrashUnverified), [3]string{refused, second, first}},
 	"a rebuild": {func(db2, _ *Node) {
@@ -144,6 +145,7 @@ var defects = map[string]struct {
 	"nobody else acknowledges": {func(_, db3 *Node) { db3.PrimarySettings.SemiSyncReplicaEnabled = false }, [3]string{first, second, first}},
 	"no semi-sync plugin":      {func(db2, _ *Node) { db2.PrimarySettings.HasSemiSyncSource = false }, [3]string{refused, refused, first}},
 	"a scheduler that is off":  {func(db2, _ *Node) { db2.PrimarySettings.Scheduler = false }, [3]string{refused, first, first}},
+	"a missing privilege":      {func(db2, _ *Node) { db2.PrimarySettings.MissingGrant = "GRANT EVENT" }, [3]string{refused, second, first}},
 	"a scheduler that is disabled": {func(db2, _ *Node) {
 		db2.PrimarySettings.Scheduler, db2.PrimarySettings.SchedulerFix = false, "restart it"
 	}, [3]string{refused, second, first}},

@@ -48,6 +48,6 @@
 // # Files
 //
 // plan.go computes the next record and has no side effects. controller.go carries it out, activate.go starts and ends
-// the management, and rolechange.go computes the record of a new primary. The simulation in package role tests them
-// together with failovers.
+// the management, and rolechange.go computes the record of a new primary. cmd/resilver-lab/simulation tests them
+// together with failovers, and its check_semisync.go checks the invariants.
 package semisync
