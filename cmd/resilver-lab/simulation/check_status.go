@@ -109,7 +109,8 @@ func (c *Cluster) findUntruth(status *admin.Status) string {
 func (n *Node) checkNoWrites(status *admin.Status) {
 	primary, asked := n.c.Primary(), machine.Now()
 	mayLookDead := asked.Sub(n.c.partitionsEndAt) < statusLag || asked.Sub(primary.sidecarAbsentAt) < statusLag
-	if status.Verdict.State != admin.ClusterNoWrites || mayLookDead {
+	hasNotJoined := asked.Sub(n.sidecarAbsentAt) < statusLag && status.Writes != nil && status.Writes.Isolated
+	if status.Verdict.State != admin.ClusterNoWrites || mayLookDead || hasNotJoined {
 		return
 	}
 	machine.After(2*time.Second, func() {
