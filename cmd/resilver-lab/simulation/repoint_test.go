@@ -110,7 +110,7 @@ func TestLateRepointDoesNotEnableSemiSyncAfterManagementEnds(t *testing.T) {
 		c.setSemiSyncMode("manual")
 		c.Sleep(30 * time.Second)
 		st, _ := db3.Server()
-		c.Expect(db2.Status().SemiSync == nil, "semi-sync is still managed")
+		c.Expect(db2.Status().SemiSync == nil && db3.Source() == db2, "semi-sync is still managed, or db3 was not repointed")
 		c.Expect(!st.SemiSyncReplica, "resilver has turned semi-sync on for db3")
 	})
 }

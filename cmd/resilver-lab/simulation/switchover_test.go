@@ -106,10 +106,11 @@ func TestManualPromotionCancelsASwitchover(t *testing.T) {
 
 // It may lack rows, so it is left to the safety checks of automatic recovery, which a pause holds back.
 func TestSwitchoverDoesNotRepointACrashedOldPrimary(t *testing.T) {
-	setup := Setup{Servers: 3, SemiSync: Asynchronous, Options: []string{"sync_binlog=0", "innodb_flush_log_at_trx_commit=2"}}
+	setup := Setup{Servers: 3, SemiSync: Asynchronous, Options: []string{"sync_binlog=0", "innodb_flush_log_at_trx_commit=0"}}
 	onBothEngines(t, setup, func(c *Cluster) {
 		db1, db2 := c.Node("db1"), c.Node("db2")
-		db1.AtStep("reaches switch-recorded", func(*Step) { db1.PowerCycle(5 * time.Second) })
+		db1.AtStep("reaches switch-recorded", func(*Step) { db1.KillServer(5 * time.Second) })
+		db1.hadCause = true // the crash loses commits
 		db2.MustRun("pause", "--node", "db1", "--reason", "inspection")
 		_, _ = db2.Resilver("switch", "db2")
 
@@ -177,7 +178,8 @@ func TestSwitchoverChoosesAnEligibleReplica(t *testing.T) {
 		result := db1.Switch()
 		c.Expect(result.To == "db3" && len(result.Ineligible) == 1, "the result is %+v", result)
 		c.Expect(len(result.Pending) == 1 && strings.HasPrefix(result.Pending[0], "db2"), "left to do: %q", result.Pending)
-		c.AwaitHealthy()
+		c.Sleep(25 * time.Second)
+		c.Expect(db2.Source() == c.AwaitHealthy(), "db2 was not repointed")
 
 		c.must(db2.ReplicateFrom(db1))
 		db2.KillSidecar(time.Second)
