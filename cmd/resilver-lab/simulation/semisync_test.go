@@ -222,6 +222,7 @@ func TestOtherZonesAcknowledge(t *testing.T) {
 	scenario(t, setup, func(c *Cluster) {
 		c.AwaitSemiSync(10*time.Second, "db3 db4 db5", 1)
 		c.Node("db2").PowerCycle(time.Hour)
+		c.Sleep(15 * time.Second) // it may have been the Raft leader
 		c.killPrimaryForGood(true)
 	})
 }

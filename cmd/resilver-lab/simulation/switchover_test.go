@@ -110,7 +110,7 @@ func TestSwitchoverDoesNotRepointACrashedOldPrimary(t *testing.T) {
 	onBothEngines(t, setup, func(c *Cluster) {
 		db1, db2 := c.Node("db1"), c.Node("db2")
 		db1.AtStep("reaches switch-recorded", func(*Step) { db1.KillServer(5 * time.Second) })
-		db1.hadCause = true // the crash loses commits
+		db1.notDurable = true
 		db2.MustRun("pause", "--node", "db1", "--reason", "inspection")
 		_, _ = db2.Resilver("switch", "db2")
 

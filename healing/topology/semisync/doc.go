@@ -49,5 +49,5 @@
 //
 // plan.go computes the next record and has no side effects. controller.go carries it out, activate.go starts and ends
 // the management, and rolechange.go computes the record of a new primary. cmd/resilver-lab/simulation tests them
-// together with failovers, and its check_semisync.go checks the invariants.
+// together with failovers, and checks the invariants in every run.
 package semisync
