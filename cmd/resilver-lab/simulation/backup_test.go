@@ -21,7 +21,7 @@ var backupSetup = Setup{Servers: 3, SemiSync: Managed, Failover: true, Backups: 
 func (c *Cluster) expectTimelines(count int) {
 	c.readStore(func(_ context.Context, timelines []*backup.Timeline) {
 		c.Expect(len(timelines) == count, "the archive has %d timelines instead of %d", len(timelines), count)
-		c.Expect(c.Failed() || timelines[count-1].HasBackup(), "the newest timeline has no backup")
+		c.Expect(c.Ended() || timelines[count-1].HasBackup(), "the newest timeline has no backup")
 	})
 }
 

@@ -132,7 +132,7 @@ func (c *Cluster) checkData() {
 		}
 		return ""
 	})
-	if c.Failed() {
+	if c.Ended() {
 		return
 	}
 	primary.checkHasAcknowledgedWrites()

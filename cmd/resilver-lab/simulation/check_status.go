@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"time"
 
 	"resilver/cmd/resilver-lab/simulation/machine"
@@ -59,7 +60,7 @@ func (n *Node) checkStatus(status *admin.Status) {
 		other.checkServer()
 	}
 	n.c.leases.check(n, status)
-	if n.hasJustResumed() {
+	if slices.ContainsFunc(n.c.Members, (*Node).hasJustResumed) {
 		return
 	}
 	n.checkNoWrites(status)
@@ -68,8 +69,8 @@ func (n *Node) checkStatus(status *admin.Status) {
 	}
 }
 
-// hasJustResumed reports whether the sidecar was frozen a moment ago. It then has not heard the news yet, and may still
-// send a report that it has made before.
+// hasJustResumed reports whether the sidecar was frozen a moment ago. It then has not heard the news yet, and
+// passes on the reports that it has made or received before as new ones.
 func (n *Node) hasJustResumed() bool {
 	return n.Sidecar.Running() && machine.Now().Sub(n.Sidecar.ResumedAt()) < statusLag
 }
@@ -81,7 +82,7 @@ func (c *Cluster) findUntruth(status *admin.Status) string {
 		n := c.Node(shown.Name)
 		n.checkServer() // an I/O thread may have connected since the last check
 		switch {
-		case shown.Health != state.HealthHealthy, n.hasJustResumed():
+		case shown.Health != state.HealthHealthy:
 		case shown.Role == state.RolePrimary && isOld(n.writableAt):
 			return fmt.Sprintf("%s is a healthy primary, but it is not writable", n)
 		case shown.Role == state.RoleReplica && isOld(n.replicatingAt):
@@ -93,7 +94,7 @@ func (c *Cluster) findUntruth(status *admin.Status) string {
 	if writes == nil {
 		return ""
 	}
-	if n := c.Node(writes.Node); n != nil && !writes.Blocked && !n.hasJustResumed() {
+	if n := c.Node(writes.Node); n != nil && !writes.Blocked {
 		switch {
 		case n.Mysqld.Alive() && !n.Mysqld.Running(): // it is presumed to be writable, and shown as not answering
 		case isOld(n.writableAt):

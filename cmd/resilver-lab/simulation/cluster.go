@@ -41,6 +41,8 @@ type Cluster struct {
 	rand    *rand.Rand
 	trace   trace
 	failure string // the first failed check
+	// leftToOperator is the safety check that has rightly stopped the recovery, if any.
+	leftToOperator string
 
 	skipsDataCheck  bool
 	splitBrainUntil time.Time
@@ -188,9 +190,9 @@ func (c *Cluster) Primary() *Node {
 	return primary
 }
 
-// Failf ends the run with a failure, unless it has already failed.
+// Failf ends the run with a failure, unless it has ended.
 func (c *Cluster) Failf(format string, args ...any) {
-	if c.failure == "" {
+	if !c.Ended() {
 		c.failure = fmt.Sprintf(format, args...)
 		c.trace.add("FAILURE", "%s", c.failure)
 		c.traceState()
@@ -198,8 +200,8 @@ func (c *Cluster) Failf(format string, args ...any) {
 	}
 }
 
-// Failed reports whether a check has failed.
-func (c *Cluster) Failed() bool { return c.failure != "" }
+// Ended reports whether a check has failed, or the cluster has been left to an operator. Nothing is checked then.
+func (c *Cluster) Ended() bool { return c.failure != "" || c.leftToOperator != "" }
 
 func (c *Cluster) must(err error) {
 	if err != nil {
@@ -220,7 +222,7 @@ func (c *Cluster) Await(what string, timeout time.Duration, whyNot func() string
 // waitFor waits until whyNot returns "", and returns its last result after the timeout.
 func (c *Cluster) waitFor(timeout time.Duration, whyNot func() string) string {
 	for deadline := machine.Now().Add(timeout); ; time.Sleep(250 * time.Millisecond) {
-		if reason := whyNot(); reason == "" || c.Failed() || !machine.Now().Before(deadline) {
+		if reason := whyNot(); reason == "" || c.Ended() || !machine.Now().Before(deadline) {
 			return reason
 		}
 	}
@@ -228,7 +230,7 @@ func (c *Cluster) waitFor(timeout time.Duration, whyNot func() string) string {
 
 // Sleep lets time pass, but returns early after a failure.
 func (c *Cluster) Sleep(d time.Duration) {
-	for ; d > 0 && !c.Failed(); d -= time.Second {
+	for ; d > 0 && !c.Ended(); d -= time.Second {
 		time.Sleep(min(d, time.Second))
 	}
 }

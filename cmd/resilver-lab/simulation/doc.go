@@ -8,7 +8,7 @@
 //   - virtualip.go: the hosts' virtual IP
 //   - client.go, operator.go: who uses the cluster
 //   - faults.go, replica_faults.go, step.go: what a test can inject, and when
-//   - schedule.go, schedule_faults.go: the random schedules
+//   - schedule*.go: the random schedules
 //   - data.go, schedule_data.go: the faults that call for healing
 //   - expect.go, expect_commits.go: the assertions of scenarios
 //   - check_*.go: what must hold in every run

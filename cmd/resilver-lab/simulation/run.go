@@ -12,12 +12,13 @@ import (
 
 // Result is the outcome of one run.
 type Result struct {
-	Seed      uint64
-	Failure   string // the first failed check; "" if there is none
-	Simulated time.Duration
-	Writes    int    // the acknowledged ones
-	Turns     uint64 // how often a goroutine was scheduled
-	Trace     string
+	Seed           uint64
+	Failure        string // the first failed check; "" if there is none
+	LeftToOperator string // the safety check that has ended the run early, if any
+	Simulated      time.Duration
+	Writes         int    // the acknowledged ones
+	Turns          uint64 // how often a goroutine was scheduled
+	Trace          string
 }
 
 // Run starts a cluster, calls scenario, and then checks the data.
@@ -26,13 +27,13 @@ func Run(t *testing.T, seed uint64, setup func(*rand.Rand) Setup, scenario func(
 	machine.Run(t, seed, func(m *machine.Machine) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		c := newCluster(m, r, setup(r))
-		if c.start(); !c.Failed() {
+		if c.start(); !c.Ended() {
 			scenario(c)
 		}
-		if !c.Failed() && !c.skipsDataCheck {
+		if !c.Ended() && !c.skipsDataCheck {
 			c.checkData()
 		}
-		result = Result{seed, c.failure, machine.Now().Sub(c.trace.began), len(c.clients.writes), m.Turns(), c.trace.String()}
+		result = Result{seed, c.failure, c.leftToOperator, machine.Now().Sub(c.trace.began), len(c.clients.writes), m.Turns(), c.trace.String()}
 	})
 	return result
 }

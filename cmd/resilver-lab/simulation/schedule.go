@@ -3,18 +3,11 @@
 package simulation
 
 import (
-	"cmp"
-	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	"resilver/cmd/resilver-lab/simulation/machine"
-	"resilver/watchdog/state"
 )
-
-// calmTime is how long after the last fault resilver may still be busy with it.
-const calmTime = 45 * time.Second
 
 // schedule injects random faults, in episodes. Each run uses only some kinds of faults, so that these meet often.
 type schedule struct {
@@ -24,7 +17,8 @@ type schedule struct {
 	faultsEndAt time.Time
 	commands    int      // the operators' commands that are still running
 	undo        []func() // what the operators have to put right again
-	strayRow    int64    // the row that a fault has changed on one replica; 0 if there is none
+	hasPurged   bool
+	strayRow    int64 // the row that a fault has changed on one replica; 0 if there is none
 }
 
 // runSchedule plays some episodes, and checks after most of them that the cluster recovers.
@@ -32,9 +26,9 @@ func runSchedule(c *Cluster, episodes []func(*schedule)) {
 	s := &schedule{Cluster: c}
 	share := pick(c.rand, 0.2, 0.4, 0.7)
 	s.kinds = slices.DeleteFunc(slices.Clone(faultKinds), func(faultKind) bool { return !chance(c.rand, share) })
-	go s.rebuildOnRequest()
+	go s.watchSafetyChecks()
 
-	for left := 3 + c.rand.IntN(4); left > 0 && !c.Failed(); left-- {
+	for left := 3 + c.rand.IntN(4); left > 0 && !c.Ended(); left-- {
 		pick(c.rand, episodes...)(s)
 		c.OnStep = nil
 		if left == 1 || chance(c.rand, 0.7) {
@@ -68,7 +62,7 @@ func (s *schedule) pickDuration() time.Duration {
 
 // inject injects a random fault that has the effect.
 func (s *schedule) inject(wanted effect, n *Node, d time.Duration) {
-	if kind := s.pickKind(wanted); !s.Failed() && !(kind.needsServer && n.isArbiter) {
+	if kind := s.pickKind(wanted); !s.Ended() && !(kind.needsServer && n.isArbiter) {
 		kind.inject(s, n, s.lasting(d))
 	}
 }
@@ -96,81 +90,4 @@ func (s *schedule) whyOperatorsAreBusy() string {
 		return "one is still running"
 	}
 	return ""
-}
-
-// recover waits for the end of the faults. The operators then only undo what they have done themselves.
-func (s *schedule) recover() {
-	s.Sleep(s.faultsEndAt.Sub(machine.Now()))
-	s.note("the faults have ended")
-	s.waitFor(operatorPatience, s.whyOperatorsAreBusy) // a scan, for one, waits for a stopped thread
-	if len(s.undo) > 0 {
-		s.checkLetsGo()
-	}
-
-	for _, undo := range s.undo {
-		undo()
-	}
-	if len(s.undo) > 0 {
-		s.resumeRefusedReplicas()
-	}
-	s.undo = nil
-	s.Await("the operators have started their threads again", recoveryTimeout, func() (reason string) {
-		for _, n := range s.Nodes {
-			if n.StartThread(); n.intent.stopped != "" {
-				reason = "that is not possible on " + n.Name
-			}
-		}
-		return reason
-	})
-	s.Await("the operators' commands have ended", recoveryTimeout, s.whyOperatorsAreBusy)
-	s.removeStrayRow()
-	s.Await("the cluster is healthy", recoveryTimeout, func() string {
-		s.overrideFilters()
-		return cmp.Or(s.whyNotHealthy(), s.whyNotProtected())
-	})
-	s.note("the cluster is healthy")
-}
-
-// resumeRefusedReplicas does what `resilver status` advises for a replica whose source change a refused login has ended.
-func (s *schedule) resumeRefusedReplicas() {
-	s.waitFor(10*time.Second, s.whyNotHealthy)
-	for _, n := range s.Nodes {
-		own := n.ownStatus()
-		switch st, _ := n.Server(); {
-		case !n.wasRefused, own == nil, n.hasStoppedThread():
-		case st.Channel == nil && own.Reason == state.NoSource:
-			_, _ = n.Resilver("rejoin")
-		case st.Channel != nil && !st.Channel.ReceiverRunning && n.showsStopWithoutHold():
-			s.note("an operator starts replication on %s", n)
-			n.mayAcknowledgeLate = true
-			_ = n.SQL(s.Say("START REPLICA"))
-		}
-	}
-}
-
-// filterOverride captures the command with which an operator lets resilver replace a filtered replica's data.
-var filterOverride = regexp.MustCompile("`resilver (\\w+ --override same-filters)`")
-
-// overrideFilters runs that command where the status asks for it. The filter is the operator's own doing.
-func (s *schedule) overrideFilters() {
-	for _, n := range s.Nodes {
-		if own := n.ownStatus(); own != nil {
-			if match := filterOverride.FindStringSubmatch(own.Hint); match != nil {
-				_, _ = n.Resilver(strings.Fields(match[1])...)
-				s.Sleep(10 * time.Second)
-			}
-		}
-	}
-}
-
-// checkLetsGo checks that resilver holds no thread while only an operator can help, because the manual tells the
-// operator to leave a held thread alone.
-func (s *schedule) checkLetsGo() {
-	s.Sleep(10 * time.Second)
-	s.Await("resilver leaves the threads to the operator", calmTime, func() string {
-		if st, _ := s.Primary().Server(); !st.Writable || s.commands > 0 || slices.ContainsFunc(s.Nodes, (*Node).hasStoppedThread) {
-			return ""
-		}
-		return s.whyThreadsAreHeld()
-	})
 }

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/simulation/machine"
-	"resilver/watchdog/state"
 )
 
 // This file has the faults that call for healing, or run beside it.
@@ -45,6 +44,7 @@ func (s *schedule) purge(_ *Node, d time.Duration) {
 	s.operate(func() {
 		s.Sleep(d / 2)
 		if primary := s.Primary(); primary.status != nil && primary.status.Lease == nil {
+			s.hasPurged = true
 			_ = primary.PurgeBinaryLogs()
 		}
 	})
@@ -84,24 +84,6 @@ func (s *schedule) backUp(n *Node, _ time.Duration) {
 	if s.Backups {
 		s.operate(func() { _, _ = n.Resilver("backup") })
 	}
-}
-
-// rebuildOnRequest is the operator of the replicas with a delay or a filter, which resilver never rebuilds automatically.
-// It runs until the run ends.
-func (s *schedule) rebuildOnRequest() {
-	needsRebuild := func(c state.Condition) bool { return c.Is(state.NeedsCopy) }
-	for range time.Tick(30 * time.Second) {
-		for _, n := range s.Nodes {
-			own := n.ownStatus()
-			if s.Replicas[n.Name] != (ReplicaSettings{}) && own != nil && own.Rebuild == nil && slices.ContainsFunc(own.Conditions, needsRebuild) {
-				n.rebuildManually()
-			}
-		}
-	}
-}
-
-func (n *Node) rebuildManually() {
-	_, _ = n.Resilver("rebuild", "--override", "not-delayed", "--override", "same-filters")
 }
 
 // removeStrayRow waits until all servers agree on the row that a fault has changed. resilver must heal a replica that

@@ -46,6 +46,7 @@ func TestSchedules(t *testing.T) {
 	var mu sync.Mutex
 	var total Result
 	var runs, failures uint64
+	leftToOperator := map[string]int{}
 	next := func() (seed uint64, more bool) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -68,6 +69,9 @@ func TestSchedules(t *testing.T) {
 				mu.Lock()
 				total.Simulated += result.Simulated
 				total.Writes += result.Writes
+				if result.LeftToOperator != "" {
+					leftToOperator[result.LeftToOperator]++
+				}
 				if report(t, result) {
 					failures++
 				}
@@ -76,8 +80,8 @@ func TestSchedules(t *testing.T) {
 		})
 	}
 	workers.Wait()
-	t.Logf("simulated %s in %s: %d runs from seed %d, %d failed, %d acknowledged writes",
-		total.Simulated.Round(time.Second), time.Since(began).Round(time.Second), runs, first, failures, total.Writes)
+	t.Logf("simulated %s in %s: %d runs from seed %d, %d failed, %d acknowledged writes; left to an operator: %v",
+		total.Simulated.Round(time.Second), time.Since(began).Round(time.Second), runs, first, failures, total.Writes, leftToOperator)
 }
 
 func TestSameSeedGivesSameRun(t *testing.T) {

@@ -1,0 +1,127 @@
+//go:build simulation
+
+package simulation
+
+import (
+	"slices"
+	"time"
+
+	"resilver/cmd/resilver-lab/simulation/machine"
+	"resilver/watchdog/state"
+)
+
+// This file checks that the cluster recovers, and holds everything that an operator may do for that.
+
+// calmTime is how long after the last fault resilver may still be busy with it.
+const calmTime = 45 * time.Second
+
+// recover waits for the end of the faults. The operators then only undo what they have done themselves.
+func (s *schedule) recover() {
+	s.Sleep(s.faultsEndAt.Sub(machine.Now()))
+	s.note("the faults have ended")
+	s.waitFor(operatorPatience, s.whyOperatorsAreBusy) // a scan, for one, waits for a stopped thread
+	if len(s.undo) > 0 {
+		s.checkLetsGo()
+	}
+
+	for _, undo := range s.undo {
+		undo()
+	}
+	if len(s.undo) > 0 {
+		s.resumeRefusedReplicas()
+	}
+	s.undo = nil
+	s.Await("the operators have started their threads again", recoveryTimeout, func() (reason string) {
+		for _, n := range s.Nodes {
+			if n.StartThread(); n.intent.stopped != "" {
+				reason = "that is not possible on " + n.Name
+			}
+		}
+		return reason
+	})
+	s.Await("the operators' commands have ended", recoveryTimeout, s.whyOperatorsAreBusy)
+	s.removeStrayRow()
+	s.AwaitHealthy()
+	s.note("the cluster is healthy")
+}
+
+// resumeRefusedReplicas does what `resilver status` advises for a replica whose source change a refused login has ended.
+func (s *schedule) resumeRefusedReplicas() {
+	s.waitFor(10*time.Second, s.whyNotHealthy)
+	for _, n := range s.Nodes {
+		own := n.ownStatus()
+		switch st, _ := n.Server(); {
+		case !n.wasRefused, own == nil, n.hasStoppedThread():
+		case st.Channel == nil && own.Reason == state.NoSource:
+			_, _ = n.Resilver("rejoin")
+		case st.Channel != nil && !st.Channel.ReceiverRunning && n.showsStopWithoutHold():
+			s.note("an operator starts replication on %s", n)
+			n.mayAcknowledgeLate = true
+			_ = n.SQL(s.Say("START REPLICA"))
+		}
+	}
+}
+
+// checkLetsGo checks that resilver holds no thread while only an operator can help, because the manual tells the
+// operator to leave a held thread alone.
+func (s *schedule) checkLetsGo() {
+	s.Sleep(10 * time.Second)
+	s.Await("resilver leaves the threads to the operator", calmTime, func() string {
+		if st, _ := s.Primary().Server(); !st.Writable || s.commands > 0 || slices.ContainsFunc(s.Nodes, (*Node).hasStoppedThread) {
+			return ""
+		}
+		return s.whyThreadsAreHeld()
+	})
+}
+
+// watchSafetyChecks deals with the safety checks that leave a recovery to an operator by design, until the run ends. Any
+// other one must pass in the end.
+func (s *schedule) watchSafetyChecks() {
+	for range time.Tick(15 * time.Second) {
+		for _, n := range s.Nodes {
+			switch guard := n.blockingGuard(); {
+			case s.Ended():
+			case (guard == "not-delayed" || guard == "same-filters") && s.Replicas[n.Name] != (ReplicaSettings{}):
+				n.rebuildManually()
+			case s.needsOperator(guard):
+				s.note("%s needs an operator because of the safety check %s, which ends this run", n, guard)
+				s.leftToOperator = guard
+			}
+		}
+	}
+}
+
+// needsOperator reports whether this run has the cause for which the manual lets a safety check block for good.
+func (s *schedule) needsOperator(guard string) bool {
+	if machine.Now().Sub(s.faultsEndAt) < calmTime {
+		return false
+	}
+	switch guard {
+	case "errant": // they cannot be archived
+		return s.hasPurged
+	case "semi-sync": // no other replica acknowledges
+		return s.SemiSync == Strict || s.SemiSync == OptionFiles
+	}
+	return false
+}
+
+// blockingGuard returns the safety check that keeps resilver from healing the node, according to its status, or "".
+func (n *Node) blockingGuard() string {
+	if own := n.ownStatus(); own != nil {
+		for _, c := range own.Outlook {
+			if slices.Contains([]state.ID{state.RecoveryBlocked, state.RejoinBlocked, state.RebuildBlocked, state.SwapBlocked}, c.ID) {
+				return c.Object
+			}
+		}
+	}
+	return ""
+}
+
+// rebuildManually asks for a rebuild that keeps the replica's delay and filter.
+func (n *Node) rebuildManually() {
+	command := "rebuild"
+	if own := n.ownStatus(); own != nil && slices.ContainsFunc(own.Outlook, func(c state.Condition) bool { return c.ID == state.RejoinBlocked }) {
+		command = "rejoin"
+	}
+	_, _ = n.Resilver(command, "--override", "not-delayed", "--override", "same-filters")
+}
