@@ -87,7 +87,7 @@ func (c *Cluster) findSemiSyncViolation(status *admin.Status) string {
 		return ""
 	}
 
-	if st.RequiredAcks < shown.Guaranteed {
+	if st.RequiredAcks < shown.Guaranteed && !st.WritesWait {
 		return fmt.Sprintf("%s waits for %d replicas, but the status guarantees %d", primary, st.RequiredAcks, shown.Guaranteed)
 	}
 	for _, n := range c.Nodes {

@@ -138,12 +138,16 @@ var semiSyncScenarios = []scenario{
 		}, "1")
 		is(l, "read_only", n.value("SELECT @@GLOBAL.read_only"), "0")
 		is(l, "super_read_only", n.value("SELECT @@GLOBAL.super_read_only"), either(l, "1", "0"))
+		second := make(chan int, 1)
+		go func() { second <- n.try("SET GLOBAL super_read_only = ON") }()
+		l.blocks("a second SET GLOBAL", second)
 		late := n.startInsert(2)
 		l.blocks("a later insert", late)
 
 		n.exec("SET GLOBAL rpl_semi_sync_source_enabled = OFF")
 		l.ends("the waiting insert", insert, 0)
 		l.ends("SET GLOBAL", set, 0)
+		l.ends("the second SET GLOBAL", second, 0)
 		l.ends("the later insert", late, 1290)
 	}},
 

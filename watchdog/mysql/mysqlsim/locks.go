@@ -139,14 +139,14 @@ func (ss *session) checkWritable() error {
 // setReadOnly sets read_only or super_read_only. Turning one on takes the global read lock for a moment.
 func (ss *session) setReadOnly(name string, value bool) error {
 	s := ss.server
-	if value && !s.isOn(name) {
-		// MySQL shows super_read_only as on while the statement still waits.
+	if inEffect := s.isOn(name) && s.isOn("read_only"); value && !inEffect {
+		// MySQL shows super_read_only as on while the statement still waits. A second such statement waits too.
 		if name == "super_read_only" && !s.isOn("read_only") {
 			s.assign(name, on, s.origins[name])
 		}
 		held := ss.readLock == lockHeld
 		if err := ss.takeReadLock(); err != nil {
-			s.assign(name, off, s.origins[name])
+			s.assign(name, onOff(s.isOn(name) && s.isOn("read_only")), s.origins[name])
 			s.origins[name] = pick(s.engine, s.origins[name], originStatement)
 			return err
 		}

@@ -106,6 +106,7 @@ type Server struct {
 // State is a summary of a server.
 type State struct {
 	Writable        bool // an ordinary client's INSERT would be accepted now, though it may have to wait
+	WritesWait      bool // a session holds or has requested the global read lock
 	ReadOnly        bool
 	SuperReadOnly   bool
 	Offline         bool
@@ -142,6 +143,7 @@ func (s *Server) State() State {
 	defer s.mu.Unlock()
 	state := State{
 		Writable:        !s.dead && !s.stopping && !s.isOn("read_only") && !s.isOn("offline_mode"),
+		WritesWait:      slices.ContainsFunc(s.sessions, func(ss *session) bool { return ss.readLock != lockFree }),
 		ReadOnly:        s.isOn("read_only"),
 		SuperReadOnly:   s.engine == MySQL && s.isOn("super_read_only"),
 		Offline:         s.isOn("offline_mode"),
