@@ -108,8 +108,10 @@ func TestFailedLoginsRankCandidatesButNeverBlock(t *testing.T) {
 
 			db1 := c.Node("db1")
 			db1.destroy()
-			for _, name := range test.locked {
-				c.Node(name).alterReplicationAccount("UNLOCK")
+			if test.candidates == nil {
+				for _, name := range test.locked {
+					c.Node(name).alterReplicationAccount("UNLOCK") // or no replica could acknowledge
+				}
 			}
 			primary := c.AwaitNewPrimary(db1, 2*failoverAfter)
 			c.Expect(test.candidates == nil || slices.Contains(test.candidates, primary.Name), "%s is promoted", primary)
