@@ -205,6 +205,10 @@ simulate: ## run whole sidecars on a simulated machine under random faults, for 
 model: ## like simulate, for managed semi-sync and the holds on the replication threads, with faults between any two steps
 	@$(schedules) -family semi-sync
 
+.PHONY: undone
+undone: ## check that the simulation finds faults: undo past fixes, one at a time, and simulate for at most FOR=5m each
+	@.ci/undone $(CASES)
+
 .PHONY: scenarios
 scenarios: ## run the scripted scenarios of the simulation; CASES=Arbiter selects some
 	@CGO_ENABLED=0 .ci/gotest scenarios $(simulation) -run '$(CASES)' -skip '^TestSchedules$$' ./cmd/resilver-lab/simulation $(simulation_args)
