@@ -58,8 +58,7 @@ func (c *Cluster) whyNotHealthy() string {
 		case n == primary && (!st.Writable || st.Channel != nil):
 			return "the primary " + n.Name + " is read-only or has a source"
 		case n == primary:
-		case st.Channel == nil || !st.Channel.Connected || !st.Channel.ApplierRunning,
-			n.Source() != primary && !n.mayHaveMissedChange && !n.wasRefused:
+		case n.Source() != primary || !st.Channel.Connected || !st.Channel.ApplierRunning:
 			return n.Name + " does not replicate from the primary " + primary.Name
 		}
 	}
@@ -89,10 +88,15 @@ func (c *Cluster) saysHealthy(status admin.Status) bool {
 			status.Nodes[i] = admin.NodeStatus{Name: shown.Name, Role: shown.Role, Health: shown.Health}
 		}
 	}
-	if mustAcknowledge := c.SemiSync == Strict || c.SemiSync == OptionFiles; mustAcknowledge && c.Servers-len(c.Replicas) < 3 {
+	if c.needsOnlyAcknowledger() {
 		status.Failover = nil // no replica would be left to acknowledge
 	}
 	return admin.VerdictOf(status).State == admin.ClusterHealthy
+}
+
+// needsOnlyAcknowledger reports whether commits block without the one replica that can acknowledge them.
+func (c *Cluster) needsOnlyAcknowledger() bool {
+	return (c.SemiSync == Strict || c.SemiSync == OptionFiles) && c.Servers-len(c.Replicas) < 3
 }
 
 // whyThreadsAreHeld returns "" if no sidecar says that it holds a replication thread.

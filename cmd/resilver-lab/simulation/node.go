@@ -136,7 +136,8 @@ func (n *Node) config() []string {
 	if c.Backups {
 		c.must(os.MkdirAll(c.storeDir(), 0o700))
 		lines = append(lines, "backup.store: "+c.storeDir(), `backup.schedule: "1 * * * *"`,
-			"backup.archive_binlogs: true", "backup.archive_interval: 10s")
+			"backup.archive_binlogs: true", "backup.archive_interval: 10s",
+			`backup.test_schedule: ""`) // restores are not simulated
 	}
 	for _, line := range slices.Concat(c.Config, c.NodeConfig[n.Name]) {
 		key, _, _ := strings.Cut(line, " ")

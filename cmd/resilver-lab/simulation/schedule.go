@@ -26,7 +26,7 @@ func runSchedule(c *Cluster, episodes []func(*schedule)) {
 	s := &schedule{Cluster: c}
 	share := pick(c.rand, 0.2, 0.4, 0.7)
 	s.kinds = slices.DeleteFunc(slices.Clone(faultKinds), func(faultKind) bool { return !chance(c.rand, share) })
-	go s.watchSafetyChecks()
+	go s.attend()
 
 	for left := 3 + c.rand.IntN(4); left > 0 && !c.Ended(); left-- {
 		pick(c.rand, episodes...)(s)

@@ -102,7 +102,9 @@ func (s *schedule) removeStrayRow() {
 			}
 			if machine.Now().Sub(differsSince[n]) > patience {
 				delete(differsSince, n)
-				n.rebuildManually()
+				if n.rebuildManually() != nil && s.needsOnlyAcknowledger() {
+					s.leaveToOperator(n, "semi-sync")
+				}
 			}
 		}
 		return reason

@@ -74,21 +74,43 @@ func (s *schedule) checkLetsGo() {
 	})
 }
 
-// watchSafetyChecks deals with the safety checks that leave a recovery to an operator by design, until the run ends. Any
-// other one must pass in the end.
-func (s *schedule) watchSafetyChecks() {
+// attend does what the manual leaves to an operator by design, until the run ends. Any other safety check must pass in
+// the end.
+func (s *schedule) attend() {
 	for range time.Tick(15 * time.Second) {
 		for _, n := range s.Nodes {
 			switch guard := n.blockingGuard(); {
 			case s.Ended():
+			case s.isLeftInChain(n):
+				s.note("an operator points %s at the primary", n)
+				_ = n.ReplicateFrom(s.Primary())
 			case (guard == "not-delayed" || guard == "same-filters") && s.Replicas[n.Name] != (ReplicaSettings{}):
-				n.rebuildManually()
+				_ = n.rebuildManually()
 			case s.needsOperator(guard):
-				s.note("%s needs an operator because of the safety check %s, which ends this run", n, guard)
-				s.leftToOperator = guard
+				s.leaveToOperator(n, guard)
+			case s.isCalm() && n != s.Primary() && n.status != nil && n.status.Backups.IsFailing():
+				_, _ = n.Resilver("backup") // resilver's own next attempt comes too late for a run
 			}
 		}
 	}
+}
+
+// isCalm reports whether the faults have ended a while ago, and the operators have finished.
+func (s *schedule) isCalm() bool {
+	return machine.Now().Sub(s.faultsEndAt) > 20*time.Second && s.commands == 0 && len(s.undo) == 0
+}
+
+func (s *schedule) leaveToOperator(n *Node, guard string) {
+	s.note("%s needs an operator because of the safety check %s, which ends this run", n, guard)
+	s.leftToOperator = guard
+}
+
+// isLeftInChain reports whether a replica that could not be repointed still replicates through its former source.
+func (s *schedule) isLeftInChain(n *Node) bool {
+	st, _ := n.Server()
+	primary, _ := s.Primary().Server()
+	isChained := n != s.Primary() && n.Source() != s.Primary() && st.Channel != nil && st.Channel.Connected && st.Channel.ApplierRunning
+	return s.isCalm() && primary.Writable && isChained && (n.mayHaveMissedChange || n.wasRefused)
 }
 
 // needsOperator reports whether this run has the cause for which the manual lets a safety check block for good.
@@ -118,10 +140,11 @@ func (n *Node) blockingGuard() string {
 }
 
 // rebuildManually asks for a rebuild that keeps the replica's delay and filter.
-func (n *Node) rebuildManually() {
+func (n *Node) rebuildManually() error {
 	command := "rebuild"
 	if own := n.ownStatus(); own != nil && slices.ContainsFunc(own.Outlook, func(c state.Condition) bool { return c.ID == state.RejoinBlocked }) {
 		command = "rejoin"
 	}
-	_, _ = n.Resilver(command, "--override", "not-delayed", "--override", "same-filters")
+	_, err := n.Resilver(command, "--override", "not-delayed", "--override", "same-filters")
+	return err
 }
