@@ -60,7 +60,7 @@ func (s *datagramSocket) WriteTo(p []byte, addr net.Addr) (int, error) {
 	}
 
 	packet := datagram{s.addr, bytes.Clone(p)}
-	After(from.m.latency(from, to, target.Port()), func() {
+	After(from.m.latency(from.m.rand, from, to, target.Port()), func() {
 		receiver, bound := to.ports[port{udp: true, number: target.Port()}].(*datagramSocket)
 		if bound && from.m.reaches(from, to, target.Port()) && len(receiver.queue) < receiveQueueLength {
 			receiver.queue = append(receiver.queue, packet)

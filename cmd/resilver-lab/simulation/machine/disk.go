@@ -74,7 +74,7 @@ func (d *Disk) commit(operation, path string) {
 	if m.BeforeWrite != nil {
 		m.BeforeWrite(Current(), operation, path)
 	}
-	time.Sleep(m.between(d.SyncTime/20, d.SyncTime))
+	time.Sleep(between(m.rand, d.SyncTime/20, d.SyncTime))
 	d.wait()
 }
 

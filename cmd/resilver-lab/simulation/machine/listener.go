@@ -84,6 +84,7 @@ func (l *listener) Close() error {
 func (l *listener) connect(client *Process, clientAddr, serverAddr net.Addr, port uint16) *stream {
 	near := &stream{local: clientAddr, remote: serverAddr, port: port, ackTimeout: keepAliveTimeout}
 	far := &stream{local: serverAddr, remote: clientAddr, port: port, ackTimeout: keepAliveTimeout, peer: near}
+	near.jitter, far.jitter = client.Host.m.newRand(), client.Host.m.newRand()
 	near.peer = far
 	near.open(client, near)
 	far.open(l.owner, far)
@@ -110,7 +111,7 @@ func (p *Process) dialTCP(ctx context.Context, addr netip.AddrPort) (*stream, er
 		return nil, os.NewSyscallError("connect", syscall.EHOSTUNREACH)
 	}
 
-	wait := m.latency(from, to, addr.Port()) + m.latency(to, from, addr.Port())
+	wait := m.latency(m.rand, from, to, addr.Port()) + m.latency(m.rand, to, from, addr.Port())
 	for attempt := 0; ; attempt++ {
 		select {
 		case <-ctx.Done():

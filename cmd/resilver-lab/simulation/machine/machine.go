@@ -97,7 +97,9 @@ func (m *Machine) powerOff() {
 	}
 }
 
+func (m *Machine) newRand() *rand.Rand { return rand.New(rand.NewPCG(m.rand.Uint64(), 1)) }
+
 // between returns a random duration.
-func (m *Machine) between(least, most time.Duration) time.Duration {
-	return least + time.Duration(m.rand.Int64N(int64(most-least)+1))
+func between(r *rand.Rand, least, most time.Duration) time.Duration {
+	return least + time.Duration(r.Int64N(int64(most-least)+1))
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"net"
 	"net/netip"
 	"os"
@@ -71,12 +72,13 @@ func (m *Machine) reaches(from, to *Host, port uint16) bool {
 	return to.Running() && !now.Before(l.cutUntil[0]) && !now.Before(l.cutUntil[port])
 }
 
-// latency returns the time that the next packet takes.
-func (m *Machine) latency(from, to *Host, port uint16) time.Duration {
+// latency draws the time that the next packet takes.
+func (m *Machine) latency(r *rand.Rand, from, to *Host, port uint16) time.Duration {
+	least, most := 100*time.Microsecond, time.Millisecond
 	if l := m.link(from, to); Now().Before(l.slowUntil) && (l.slowPort == 0 || l.slowPort == port) {
-		return m.between(l.delay/2, l.delay)
+		least, most = l.delay/2, l.delay
 	}
-	return m.between(100*time.Microsecond, time.Millisecond)
+	return between(r, least, most)
 }
 
 // expireConnections ends the connections whose packets have not been acknowledged for too long.

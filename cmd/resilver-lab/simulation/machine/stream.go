@@ -6,6 +6,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"net"
 	"os"
 	"syscall"
@@ -33,6 +34,8 @@ type stream struct {
 	eof      bool
 	err      syscall.Errno // why the connection has failed; 0 if it has not
 
+	// jitter is not the machine's generator, because net/http closes connections in the order of their addresses.
+	jitter     *rand.Rand
 	inFlight   []segment
 	sentEOF    bool
 	retransmit time.Duration
@@ -106,7 +109,7 @@ func (s *stream) send(data []byte) {
 		s.peer.receive(data)
 		return
 	}
-	latency := s.owner.Host.m.latency(s.owner.Host, s.peer.owner.Host, s.port)
+	latency := s.owner.Host.m.latency(s.jitter, s.owner.Host, s.peer.owner.Host, s.port)
 	s.inFlight = append(s.inFlight, segment{bytes.Clone(data), Now().Add(latency)})
 	if len(s.inFlight) == 1 {
 		After(latency, s.deliver)
