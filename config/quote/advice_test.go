@@ -67,7 +67,7 @@ func TestCommandsInAdvice(t *testing.T) {
 		switch name := d.Name(); {
 		case err != nil:
 			return err
-		case d.IsDir() && (name == "resilver-lab" || name == "testdata" || name == "quote" || len(name) > 2 && name[0] == '.'):
+		case d.IsDir() && (name == "resilver-lab" || name == "mysqlsim" || name == "testdata" || name == "quote" || len(name) > 2 && name[0] == '.'):
 			return filepath.SkipDir
 		case !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go"):
 			return nil
