@@ -45,6 +45,7 @@ type ErrantTransactions struct {
 	finder       *Finder
 	set          string
 	transactions []binlog.Transaction
+	inRelayLogs  string // the GTIDs that the binary logs lack
 }
 
 // Count returns the number of transactions.
@@ -84,33 +85,33 @@ func (f *Finder) Find(ctx context.Context, set, handledGTIDs string) (*ErrantTra
 		return nil, err
 	}
 
-	found, err := f.search(ctx, query, set)
+	found, inRelayLogs, err := f.search(ctx, query, set)
 	if err != nil {
 		return nil, markEncryptedNotArchivable(err)
 	}
 	if err := f.checkComplete(set, known, found); err != nil {
 		return nil, markEncryptedNotArchivable(err)
 	}
-	return &ErrantTransactions{f, set, found}, nil
+	return &ErrantTransactions{f, set, found, inRelayLogs}, nil
 }
 
 // search returns the transactions that match query in the binary logs. If any of wantedGTIDs is not among them, it adds
-// the matches from the relay logs.
-func (f *Finder) search(ctx context.Context, query binlog.Query, wantedGTIDs string) ([]binlog.Transaction, error) {
-	found, err := f.findInBinaryLogs(ctx, query)
+// the matches from the relay logs, and returns those GTIDs as missing.
+func (f *Finder) search(ctx context.Context, query binlog.Query, wantedGTIDs string) (found []binlog.Transaction, missing string, err error) {
+	found, err = f.findInBinaryLogs(ctx, query)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 
-	missing, err := f.notInList(wantedGTIDs, found)
+	missing, err = f.notInList(wantedGTIDs, found)
 	if err != nil || missing == "" {
-		return found, err
+		return found, "", err
 	}
 	found, err = f.addFromRelayLogs(ctx, query, found)
 	if errors.Is(err, rowlog.ErrEncrypted) {
-		return nil, &NotArchivableError{"the relay logs are encrypted, so resilver cannot read transactions that are not in the binary logs: " + missing}
+		return nil, "", &NotArchivableError{"the relay logs are encrypted, so resilver cannot read transactions that are not in the binary logs: " + missing}
 	}
-	return found, err
+	return found, missing, err
 }
 
 // runningServer returns the server that decrypts the binary logs, or nil if it is down.

@@ -45,6 +45,9 @@ func (e *ErrantTransactions) readUndo(ctx context.Context, keep func([]rowlog.Ch
 	if len(e.transactions) == 0 {
 		return UndoPlan{}, &NotArchivableError{"the errant transactions are not in the logs"}
 	}
+	if e.inRelayLogs != "" { // a flashback resets the channel before it reads the transactions again
+		return UndoPlan{}, &NotArchivableError{"some are only in the relay logs: " + e.inRelayLogs}
+	}
 
 	b := undoBuilder{
 		UndoPlan:     UndoPlan{rowCounts: map[model.TableName]int{}},

@@ -146,3 +146,12 @@ func newEvent(kind byte, body []byte) []byte {
 	binary.LittleEndian.PutUint32(event[rowlog.LengthOffset:], uint32(len(event)+crc32.Size))
 	return binary.LittleEndian.AppendUint32(event, crc32.ChecksumIEEE(event))
 }
+
+func TestTransactionInTheRelayLogPreventsAFlashback(t *testing.T) {
+	errant := repeatedRows(t, 16<<10)
+	errant.inRelayLogs = "0-1-29"
+	_, err := errant.PlanUndo(t.Context())
+	if refusal, ok := errors.AsType[*NotArchivableError](err); !ok || !strings.Contains(refusal.Reason, "0-1-29") {
+		t.Errorf("the plan ends with: %v", err)
+	}
+}
