@@ -18,7 +18,7 @@ import (
 
 // checkArchive waits for the archive's next segments, and compares its newest timeline with what clients have written.
 func (c *Cluster) checkArchive() {
-	c.Await("the binary log archive is complete", time.Minute, func() (reason string) {
+	c.Await("the binary log archive is complete", recoveryTimeout, func() (reason string) {
 		time.Sleep(2 * time.Second) // reading the store is slow
 		c.readStore(func(ctx context.Context, timelines []*backup.Timeline) { reason = c.whyArchiveIsWrong(ctx, timelines) })
 		return reason

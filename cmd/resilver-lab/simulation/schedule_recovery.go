@@ -77,6 +77,7 @@ func (s *schedule) checkLetsGo() {
 // attend does what the manual leaves to an operator by design, until the run ends. Any other safety check must pass in
 // the end.
 func (s *schedule) attend() {
+	wasChained := map[*Node]bool{}
 	for range time.Tick(15 * time.Second) {
 		for _, n := range s.Nodes {
 			switch guard := n.blockingGuard(); {
@@ -84,6 +85,10 @@ func (s *schedule) attend() {
 			case s.isLeftInChain(n):
 				s.note("an operator points %s at the primary", n)
 				_ = n.ReplicateFrom(s.Primary())
+				wasChained[n] = true
+			case wasChained[n] && s.isCalm() && n.showsErrantTransactions():
+				// It has fetched what only the former primary had.
+				_, _ = n.Resilver("rejoin", "--override", "not-delayed", "--override", "same-filters")
 			case (guard == "not-delayed" || guard == "same-filters") && s.Replicas[n.Name] != (ReplicaSettings{}):
 				_ = n.rebuildManually()
 			case s.needsOperator(guard):
@@ -111,6 +116,11 @@ func (s *schedule) isLeftInChain(n *Node) bool {
 	primary, _ := s.Primary().Server()
 	isChained := n != s.Primary() && n.Source() != s.Primary() && st.Channel != nil && st.Channel.Connected && st.Channel.ApplierRunning
 	return s.isCalm() && primary.Writable && isChained && (n.mayHaveMissedChange || n.wasRefused)
+}
+
+func (n *Node) showsErrantTransactions() bool {
+	own := n.ownStatus()
+	return own != nil && slices.ContainsFunc(own.Conditions, func(c state.Condition) bool { return c.ID == state.ErrantTransactions })
 }
 
 // needsOperator reports whether this run has the cause for which the manual lets a safety check block for good.
