@@ -143,7 +143,7 @@ func fillMariaDBObservation(obs *state.Observation, r *row) {
 		Unacknowledged:  r.int("unacknowledged"),
 	}
 
-	obs.StartedAt = obs.At.Add(-time.Duration(r.int("uptime")) * time.Second).Truncate(time.Second)
+	obs.StartedAt = obs.At.Add(-r.uptime("uptime")).Truncate(time.Second)
 	obs.LoadingBufferPool = isLoadingBufferPool(r.text("load_status"), r.yes("load_incomplete"))
 }
 

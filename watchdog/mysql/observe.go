@@ -205,11 +205,11 @@ func (d mySQL) observeStatus(ctx context.Context, ss *session, obs *state.Observ
 		return n
 	}
 
-	uptime, err := strconv.Atoi(values["uptime"])
+	uptime, err := parseUptime(values["uptime"])
 	if err != nil {
 		return errors.Join(rows.err(), fmt.Errorf("read status: uptime %q is not a number", values["uptime"]))
 	}
-	obs.StartedAt = obs.At.Add(-time.Duration(uptime) * time.Second).Truncate(time.Second)
+	obs.StartedAt = obs.At.Add(-uptime).Truncate(time.Second)
 	obs.LoadingBufferPool = isLoadingBufferPool(values["innodb_buffer_pool_load_status"], false)
 	obs.GroupMember = values["members"] != "0"
 	obs.Connections = number("threads_connected")
@@ -245,3 +245,13 @@ func (mySQL) observeManualStop(ctx context.Context, ss *session, obs *state.Obse
 	obs.StartsReplica = err == nil && len(nonZeroCounters) == 0
 	return tolerateRefusal(obs, state.ValueManualStop, err)
 }
+
+// parseUptime parses the status variable Uptime. The server subtracts its start time from the wall clock, and prints the
+// result without a sign. So it is close to 2^64 once the clock has been set back past the start.
+func parseUptime(value string) (time.Duration, error) {
+	seconds, err := strconv.ParseUint(value, 10, 64)
+	return time.Duration(int64(seconds)) * time.Second, err
+}
+
+// uptime returns a column that holds the status variable Uptime.
+func (r *row) uptime(name string) time.Duration { return parseNumberColumn(r, name, parseUptime) }

@@ -92,7 +92,7 @@ func (ss *session) readPluginVersion(ctx context.Context) (pluginVersion, error)
 	version := pluginVersion{pid: ss.socket.listenerPID}
 	for _, r := range rows {
 		if r.text("Variable_name") == "Uptime" {
-			version.serverStart = time.Now().Add(-time.Duration(r.int("Value")) * time.Second)
+			version.serverStart = time.Now().Add(-r.uptime("Value"))
 		} else {
 			version.changes += r.int("Value")
 		}

@@ -91,7 +91,7 @@ func (r *row) unsigned(name string) uint64 {
 }
 
 // parseNumberColumn parses a column, and records a failure in the row. It returns 0 for NULL or an empty value.
-func parseNumberColumn[N int | uint64](r *row, name string, parse func(string) (N, error)) N {
+func parseNumberColumn[N int | uint64 | time.Duration](r *row, name string, parse func(string) (N, error)) N {
 	value := r.text(name)
 	if value == "" {
 		return 0

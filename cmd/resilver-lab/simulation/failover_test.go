@@ -71,6 +71,7 @@ func TestSurvivableFaultsCauseNoFailover(t *testing.T) {
 		"its sidecar is frozen":         {func(db1, _, _ *Node) { db1.Freeze("the sidecar", db1.Sidecar, outage) }, false},
 		"its fence is frozen":           {func(db1, _, _ *Node) { db1.freezeFence(outage) }, false},
 		"neither sidecar nor fence run": {func(db1, _, _ *Node) { db1.KillSidecar(outage); db1.freezeFence(2 * outage) }, false},
+		"its clock is set back":         {func(db1, _, _ *Node) { db1.SetClockOffset(-time.Hour) }, false},
 		"a replica dies":                {func(_, db2, _ *Node) { db2.PowerCycle(outage) }, false},
 		"both other sidecars stop":      {func(_, db2, db3 *Node) { db2.KillSidecar(outage); db3.KillSidecar(outage) }, false},
 		"mysqld restarts in time":       {func(db1, _, _ *Node) { db1.KillServer(4 * time.Second) }, true},

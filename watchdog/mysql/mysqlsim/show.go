@@ -3,6 +3,7 @@ package mysqlsim
 import (
 	"cmp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -51,7 +52,7 @@ func (ss *session) show(p *parser) (reply, error) {
 func (ss *session) status() (rows [][]sqleval.Value) {
 	s := ss.server
 	add := func(name string, value sqleval.Value) { rows = append(rows, []sqleval.Value{name, textOf(value)}) }
-	add("Uptime", int64(time.Since(s.startedAt).Seconds()))
+	add("Uptime", strconv.FormatUint(uint64(time.Now().Unix()-s.startedAt.Unix()), 10)) // by the wall clock, and unsigned
 	add("Threads_connected", s.connections())
 	add("Innodb_buffer_pool_load_status", "Buffer pool(s) load completed")
 	add("Com_install_plugin", s.counters["Com_install_plugin"])
