@@ -284,3 +284,16 @@ func TestFencedPrimaryRunsNoEventsAfterARestart(t *testing.T) {
 		c.Expect(!db1.HasEnabledEvent(), "db1 runs the event again")
 	})
 }
+
+// Its sidecar has had no chance to save that the server was the primary.
+func TestPrimaryThatFailsRightAfterItsPromotionRunsNoEvents(t *testing.T) {
+	scenario(t, Setup{Engine: mysqlsim.MariaDB, Servers: 3, SemiSync: Managed, Failover: true}, func(c *Cluster) {
+		db2 := c.Node("db2")
+		await := db2.AtStep("logs promoted", func(*Step) { db2.KillSidecar(30 * time.Second) })
+		_, _ = c.Node("db1").Resilver("switch", "db2")
+		await()
+		db2.KillServer(25 * time.Second)
+		c.AwaitNewPrimary(db2, 20*time.Second)
+		c.AwaitHealthy()
+	})
+}

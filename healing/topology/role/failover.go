@@ -402,7 +402,7 @@ func (r *Reconciler) disableOldEvents(ctx context.Context, record *state.Primary
 	}
 
 	saved := r.saved
-	saved.MayRunEvents, saved.WasWritable, saved.ManualReadOnly = false, false, false
+	saved.MayRunEvents, saved.WasWritable, saved.ManualReadOnly, saved.Promoting = false, false, false, false
 	r.save(saved)
 	return nil
 }

@@ -47,7 +47,7 @@ type PersistentState struct {
 
 // mayRunEvents reports whether a node that is not the primary may still have the events of one enabled.
 func (s PersistentState) mayRunEvents() bool {
-	return s.MayRunEvents || s.WasWritable || s.ManualReadOnly
+	return s.MayRunEvents || s.WasWritable || s.ManualReadOnly || s.Promoting
 }
 
 // legacyHolds is how earlier releases recorded the threads that they had stopped.
