@@ -76,7 +76,7 @@ func (l *RefusedLogins) TryLogin(ctx context.Context, source mysql.SourceConfig)
 }
 
 // OffersTLS reports whether the server offers TLS. That takes a login, so the last answer is reused while the server
-// refuses the account.
+// refuses the account. Only a known change of the account or a restart can have changed it.
 func (l *RefusedLogins) OffersTLS(ctx context.Context, source mysql.SourceConfig) (bool, error) {
 	history, err := l.awaitTurn(ctx, source)
 	if err != nil {
@@ -84,7 +84,9 @@ func (l *RefusedLogins) OffersTLS(ctx context.Context, source mysql.SourceConfig
 	}
 	defer history.endTurn()
 
-	l.dropOutdated(ctx, history, source)
+	if slices.ContainsFunc(history.refusals, func(r refusal) bool { return r.version.IsKnown() }) {
+		l.dropOutdated(ctx, history, source)
+	}
 	if history.offersTLS != nil && history.refuses(source.User) {
 		return *history.offersTLS, nil
 	}
