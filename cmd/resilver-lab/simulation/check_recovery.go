@@ -151,10 +151,16 @@ func (c *Cluster) checkData() {
 func (c *Cluster) checkLossIsReported() {
 	primary := c.Primary()
 	lost := slices.IndexFunc(c.clients.writes, func(w write) bool { return !primary.server.HasRow(w.id) })
-	reported := slices.ContainsFunc(primary.status.RecentFailovers, func(f admin.RecentFailover) bool { return f.DataLoss != state.LossNone })
-	if lost >= 0 && !reported {
-		w := c.clients.writes[lost]
-		c.Failf("row %d, which %s acknowledged at %.3f, is lost because %s, but the status reports no loss",
-			w.id, w.on, w.at.Sub(c.trace.began).Seconds(), w.mayBeLost)
+	if lost < 0 {
+		return
 	}
+
+	w := c.clients.writes[lost]
+	c.Await("the status reports a loss", statusLag, func() string {
+		if slices.ContainsFunc(primary.status.RecentFailovers, func(f admin.RecentFailover) bool { return f.DataLoss != state.LossNone }) {
+			return ""
+		}
+		return fmt.Sprintf("it does not, although row %d, which %s acknowledged at %.3f, is lost because %s",
+			w.id, w.on, w.at.Sub(c.trace.began).Seconds(), w.mayBeLost)
+	})
 }

@@ -25,6 +25,7 @@ const (
 type serverHistory struct {
 	wasWritable    bool
 	madeWritableAt time.Time
+	terms          int // how often it has become the primary
 	// When each of these last held. They show whether a status was true a moment ago.
 	writableAt, replicatingAt, semiSyncAt time.Time
 	// committingSince is the start of the current run of commits without a pause.
@@ -86,6 +87,9 @@ func (n *Node) checkServer() {
 
 	st.Writable = st.Writable && !n.writableByMistake
 	if st.Writable && !n.wasWritable {
+		if n != n.c.Primary() || n.terms == 0 {
+			n.terms++
+		}
 		n.madeWritableAt = now
 		n.intent = intent{}
 		n.checkHasAcknowledgedWrites()
@@ -119,6 +123,8 @@ func (n *Node) checkServer() {
 		n.mayAcknowledgeLate = n.mayAcknowledgeLate || !n.Sidecar.Running() || !n.DataDisk.Works() || !st.Channel.ApplierRunning
 	}
 }
+
+func (n *Node) wasPrimaryTwice() bool { return n.terms > 1 }
 
 // checkIsOnlyWritable is invariants 17 and 18: no two servers accept writes at once.
 func (n *Node) checkIsOnlyWritable() {

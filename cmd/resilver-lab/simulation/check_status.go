@@ -21,6 +21,9 @@ import (
 // the time for which a slow network can hold it.
 const statusLag = 15 * time.Second
 
+// rejoinLag is how long a node that has returned may still be shown as unreachable. Gossip looks for it every 30 s.
+const rejoinLag = 30*time.Second + statusLag
+
 // watchStatus asks the node's sidecar for its status every few seconds, until the run ends.
 func (n *Node) watchStatus() {
 	for {
@@ -85,7 +88,7 @@ func (c *Cluster) findUntruth(status *admin.Status) string {
 		case shown.Health != state.HealthHealthy:
 		case shown.Role == state.RolePrimary && isOld(n.writableAt):
 			return fmt.Sprintf("%s is a healthy primary, but it is not writable", n)
-		case shown.Role == state.RoleReplica && isOld(n.replicatingAt):
+		case shown.Role == state.RoleReplica && isOld(n.replicatingAt) && isOld(n.writableAt): // the role can be newer
 			return fmt.Sprintf("%s is a healthy replica, but it does not replicate", n)
 		}
 	}
@@ -109,7 +112,7 @@ func (c *Cluster) findUntruth(status *admin.Status) string {
 // checkNoWrites fails if the status denies writes in the middle of a long run of commits.
 func (n *Node) checkNoWrites(status *admin.Status) {
 	primary, asked := n.c.Primary(), machine.Now()
-	mayLookDead := asked.Sub(n.c.partitionsEndAt) < statusLag || asked.Sub(primary.sidecarAbsentAt) < statusLag
+	mayLookDead := asked.Sub(n.c.partitionsEndAt) < rejoinLag || asked.Sub(primary.sidecarAbsentAt) < rejoinLag
 	hasNotJoined := asked.Sub(n.sidecarAbsentAt) < statusLag && status.Writes != nil && status.Writes.Isolated
 	if status.Verdict.State != admin.ClusterNoWrites || mayLookDead || hasNotJoined {
 		return

@@ -102,9 +102,7 @@ func (s *schedule) removeStrayRow() {
 			}
 			if machine.Now().Sub(differsSince[n]) > patience {
 				delete(differsSince, n)
-				if n.rebuildManually() != nil && s.needsOnlyAcknowledger() {
-					s.leaveToOperator(n, "semi-sync")
-				}
+				s.heal(n, n.healingCommand())
 			}
 		}
 		return reason

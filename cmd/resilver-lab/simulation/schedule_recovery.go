@@ -4,9 +4,11 @@ package simulation
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	"resilver/cmd/resilver-lab/simulation/machine"
+	"resilver/watchdog/mysql/mysqlsim"
 	"resilver/watchdog/state"
 )
 
@@ -27,9 +29,6 @@ func (s *schedule) recover() {
 	for _, undo := range s.undo {
 		undo()
 	}
-	if len(s.undo) > 0 {
-		s.resumeRefusedReplicas()
-	}
 	s.undo = nil
 	s.Await("the operators have started their threads again", recoveryTimeout, func() (reason string) {
 		for _, n := range s.Nodes {
@@ -43,23 +42,6 @@ func (s *schedule) recover() {
 	s.removeStrayRow()
 	s.AwaitHealthy()
 	s.note("the cluster is healthy")
-}
-
-// resumeRefusedReplicas does what `resilver status` advises for a replica whose source change a refused login has ended.
-func (s *schedule) resumeRefusedReplicas() {
-	s.waitFor(10*time.Second, s.whyNotHealthy)
-	for _, n := range s.Nodes {
-		own := n.ownStatus()
-		switch st, _ := n.Server(); {
-		case !n.wasRefused, own == nil, n.hasStoppedThread():
-		case st.Channel == nil && own.Reason == state.NoSource:
-			_, _ = n.Resilver("rejoin")
-		case st.Channel != nil && !st.Channel.ReceiverRunning && n.showsStopWithoutHold():
-			s.note("an operator starts replication on %s", n)
-			n.mayAcknowledgeLate = true
-			_ = n.SQL(s.Say("START REPLICA"))
-		}
-	}
 }
 
 // checkLetsGo checks that resilver holds no thread while only an operator can help, because the manual tells the
@@ -82,15 +64,17 @@ func (s *schedule) attend() {
 		for _, n := range s.Nodes {
 			switch guard := n.blockingGuard(); {
 			case s.Ended():
+			case s.isLeftInSourceChange(n):
+				n.resumeReplication()
 			case s.isLeftInChain(n):
 				s.note("an operator points %s at the primary", n)
 				_ = n.ReplicateFrom(s.Primary())
 				wasChained[n] = true
-			case wasChained[n] && s.isCalm() && n.showsErrantTransactions():
+			case wasChained[n] && s.isCalm() && n.shows(state.ErrantTransactions):
 				// It has fetched what only the former primary had.
-				_, _ = n.Resilver("rejoin", "--override", "not-delayed", "--override", "same-filters")
+				s.heal(n, "rejoin")
 			case (guard == "not-delayed" || guard == "same-filters") && s.Replicas[n.Name] != (ReplicaSettings{}):
-				_ = n.rebuildManually()
+				s.heal(n, n.healingCommand())
 			case s.needsOperator(guard):
 				s.leaveToOperator(n, guard)
 			case s.isCalm() && n != s.Primary() && n.status != nil && n.status.Backups.IsFailing():
@@ -110,6 +94,32 @@ func (s *schedule) leaveToOperator(n *Node, guard string) {
 	s.leftToOperator = guard
 }
 
+// isLeftInSourceChange reports whether resilver has given up a change of the source in the middle, because the primary
+// has refused the login or has purged binary logs that the replica needs.
+func (s *schedule) isLeftInSourceChange(n *Node) bool {
+	st, _ := n.Server()
+	own := n.ownStatus()
+	switch {
+	case !s.isCalm(), own == nil, n == s.Primary(), n.hasStoppedThread():
+		return false
+	case st.Channel == nil:
+		return n.wasRefused && own.Reason == state.NoSource
+	}
+	isStopped := !st.Channel.ReceiverRunning && st.Channel.ReceiverErrno == 0 && n.showsStopWithoutHold()
+	return isStopped && (n.wasRefused || s.hasPurged)
+}
+
+// resumeReplication does what `resilver status` advises.
+func (n *Node) resumeReplication() {
+	if st, _ := n.Server(); st.Channel == nil {
+		_, _ = n.Resilver("rejoin")
+		return
+	}
+	n.c.note("an operator starts replication on %s", n)
+	n.mayAcknowledgeLate = true
+	_ = n.SQL(n.c.Say("START REPLICA"))
+}
+
 // isLeftInChain reports whether a replica that could not be repointed still replicates through its former source.
 func (s *schedule) isLeftInChain(n *Node) bool {
 	st, _ := n.Server()
@@ -118,9 +128,10 @@ func (s *schedule) isLeftInChain(n *Node) bool {
 	return s.isCalm() && primary.Writable && isChained && (n.mayHaveMissedChange || n.wasRefused)
 }
 
-func (n *Node) showsErrantTransactions() bool {
+// shows reports whether the node's own status has a condition.
+func (n *Node) shows(id state.ID) bool {
 	own := n.ownStatus()
-	return own != nil && slices.ContainsFunc(own.Conditions, func(c state.Condition) bool { return c.ID == state.ErrantTransactions })
+	return own != nil && slices.ContainsFunc(own.Conditions, func(c state.Condition) bool { return c.ID == id })
 }
 
 // needsOperator reports whether this run has the cause for which the manual lets a safety check block for good.
@@ -130,9 +141,11 @@ func (s *schedule) needsOperator(guard string) bool {
 	}
 	switch guard {
 	case "errant": // they cannot be archived
-		return s.hasPurged
+		return s.hasPurged || s.Engine == mysqlsim.MariaDB && slices.ContainsFunc(s.Nodes, (*Node).wasPrimaryTwice)
 	case "semi-sync": // no other replica acknowledges
 		return s.SemiSync == Strict || s.SemiSync == OptionFiles
+	case "donor": // its commits wait for the replica that needs the clone
+		return s.hasPurged && s.needsOnlyAcknowledger()
 	}
 	return false
 }
@@ -149,12 +162,20 @@ func (n *Node) blockingGuard() string {
 	return ""
 }
 
-// rebuildManually asks for a rebuild that keeps the replica's delay and filter.
-func (n *Node) rebuildManually() error {
-	command := "rebuild"
+// healingCommand returns the command that the node's status calls for.
+func (n *Node) healingCommand() string {
 	if own := n.ownStatus(); own != nil && slices.ContainsFunc(own.Outlook, func(c state.Condition) bool { return c.ID == state.RejoinBlocked }) {
-		command = "rejoin"
+		return "rejoin"
 	}
-	_, err := n.Resilver(command, "--override", "not-delayed", "--override", "same-filters")
-	return err
+	return "rebuild"
+}
+
+// heal runs rebuild or rejoin, and lets it keep the replica's delay and filter.
+func (s *schedule) heal(n *Node, command string) {
+	output, _ := n.Resilver(command, "--override", "not-delayed", "--override", "same-filters")
+	for _, guard := range []string{"errant", "semi-sync", "donor"} {
+		if strings.Contains(output, "FAIL  "+guard+":") && s.needsOperator(guard) {
+			s.leaveToOperator(n, guard)
+		}
+	}
 }
