@@ -91,7 +91,7 @@ func (p *PrimaryProbe) test(ctx context.Context) {
 		p.linkDown.Store(false)
 		return
 	}
-	p.noteConnection(src.Receiver.Running == state.ThreadRunning)
+	p.noteConnection(src, view.Nodes[view.Primary.Node])
 
 	// If the primary's lease renewals do not arrive either, the whole link to it has failed, not just its SQL port.
 	// Gossip may still show the primary as alive, through a third node. That case is not reported as Unreachable.
@@ -181,12 +181,15 @@ func (p *PrimaryProbe) testLink(ctx context.Context, primary state.NodeView, src
 	p.linkDown.Store(connectFailed(err))
 }
 
-// noteConnection records whether the I/O thread is connected. If the thread has just connected, the replication account
-// works, so a login that the primary rejected earlier may be tried again.
-func (p *PrimaryProbe) noteConnection(connected bool) {
+// noteConnection records whether the I/O thread is connected. If the thread has just connected to the primary, the
+// replication account works there, so a login that the primary rejected earlier may be tried again.
+func (p *PrimaryProbe) noteConnection(src *state.SourceStatus, primary state.NodeView) {
+	connected := src.Receiver.Running == state.ThreadRunning
+	toPrimary := src.Address() == primary.SQLAddress || src.UUID != "" && src.UUID == primary.ServerUUID
+
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if connected && !p.connected {
+	if connected && !p.connected && toPrimary {
 		p.rejected = nil
 	}
 	p.connected = connected
