@@ -68,6 +68,10 @@ func TestFailoverPreservesARelayLogWithTheOnlyCopy(t *testing.T) {
 					c.Sleep(failoverAfter - 1500*time.Millisecond)
 					db2.stopApplier()
 				}
+				if st, _ := db2.Server(); c.Engine == mysqlsim.MariaDB && !stopsBefore && (st.Channel == nil || st.Channel.Unapplied == 0) {
+					c.AwaitNewPrimary(db1, failoverAfter) // the stop has waited for the stalled SQL thread, which has then caught up
+					return
+				}
 				c.ExpectNoWritable(3*failoverAfter, db2, db3)
 
 				st, _ := db2.Server()

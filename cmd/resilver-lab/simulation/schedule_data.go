@@ -43,17 +43,24 @@ func (s *schedule) healing() {
 func (s *schedule) purge(_ *Node, d time.Duration) {
 	s.operate(func() {
 		s.Sleep(d / 2)
-		if primary := s.Primary(); primary.status != nil && primary.status.Lease == nil {
+		if !s.isLeaseHeld() {
 			s.hasPurged = true
-			_ = primary.PurgeBinaryLogs()
+			_ = s.Primary().PurgeBinaryLogs()
 		}
 	})
 }
 
-// onOneReplica makes a fault change one row of one replica in a run. Invariant 7 leaves several to an operator.
+// isLeaseHeld reports whether a rebuild may be running. It goes by the newest status.
+func (s *schedule) isLeaseHeld() bool {
+	newest := slices.MaxFunc(s.Members, func(a, b *Node) int { return a.statusAt.Compare(b.statusAt) })
+	return newest.status == nil || newest.status.Lease != nil
+}
+
+// onOneReplica makes a fault change one row of one replica in a run. Invariant 7 leaves several to an operator. Like
+// purge, it spares a running rebuild.
 func onOneReplica(change func(s *schedule, n *Node, id int64)) func(*schedule, *Node, time.Duration) {
 	return func(s *schedule, n *Node, _ time.Duration) {
-		if n != s.Primary() && s.strayRow == 0 {
+		if n != s.Primary() && s.strayRow == 0 && !s.isLeaseHeld() {
 			s.clients.lastID++
 			id := s.clients.lastID
 			s.strayRow = id

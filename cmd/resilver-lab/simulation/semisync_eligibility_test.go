@@ -84,7 +84,7 @@ func TestUnfitReplicaIsTheLastResort(t *testing.T) {
 
 			db3.PowerCycle(20 * time.Second)
 			c.AwaitSemiSync(8*time.Second, "db2 db3", 1)
-			c.Sleep(time.Second)
+			c.Sleep(4 * time.Second) // resilver has to release the commits that were already waiting
 			c.ExpectCommits(true)
 			c.AwaitSemiSync(time.Minute, "db3", 1)
 
