@@ -105,7 +105,9 @@ func (d *daemon) Rebuild(ctx context.Context, req admin.RebuildRequest) (admin.R
 	if req.Trigger == state.TriggerRestoreTest {
 		return d.startRestoreTest(ctx, req)
 	}
-	d.refusedLogins.Forget()
+	if !req.Provision { // that request repeats by itself
+		d.refusedLogins.Forget()
+	}
 	response, err := d.startRebuild(ctx, req)
 	if req.Provision {
 		d.recordProvisionBlocker(err)

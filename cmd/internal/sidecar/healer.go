@@ -39,6 +39,7 @@ func (s *Sidecar) buildHealer() error {
 
 	s.refusedLogins.Tester = mysqld.LiveServer{Server: s.server}
 	s.refusedLogins.Version = s.fetchAccountVersion
+	s.refusedLogins.IsPrimary = s.isPrimaryAt
 
 	preflightOpts := s.preflightOptions(methods)
 	s.instance = preflightOpts.Instance

@@ -3,6 +3,7 @@ package sidecar
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"resilver/healing/node/mysqld"
@@ -38,12 +39,7 @@ func (s *Sidecar) fetchAccountVersion(ctx context.Context, address, user string)
 	ctx, cancel := context.WithTimeout(ctx, accountVersionTimeout)
 	defer cancel()
 
-	view := s.gossip.View()
-	nodes := view.NamesWhere(func(_ string, n state.NodeView) bool { return n.SQLAddress == address })
-	if len(nodes) == 0 && view.Nodes[view.Self].SourceAddress == address { // replication uses another name for it
-		source := view.Nodes[view.Self].SourceUUID
-		nodes = view.NamesWhere(func(_ string, n state.NodeView) bool { return source != "" && n.ServerUUID == source })
-	}
+	nodes := nodesAt(s.gossip.View(), address)
 	if len(nodes) == 0 {
 		return model.AccountVersion{}
 	}
@@ -54,6 +50,21 @@ func (s *Sidecar) fetchAccountVersion(ctx context.Context, address, user string)
 		return model.AccountVersion{}
 	}
 	return version
+}
+
+func (s *Sidecar) isPrimaryAt(address string) bool {
+	view := s.gossip.View()
+	return view.Primary != nil && slices.Contains(nodesAt(view, address), view.Primary.Node)
+}
+
+// nodesAt returns the nodes whose server has that address.
+func nodesAt(view state.View, address string) []string {
+	nodes := view.NamesWhere(func(_ string, n state.NodeView) bool { return n.SQLAddress == address })
+	if len(nodes) == 0 && view.Nodes[view.Self].SourceAddress == address { // replication uses another name for it
+		source := view.Nodes[view.Self].SourceUUID
+		nodes = view.NamesWhere(func(_ string, n state.NodeView) bool { return source != "" && n.ServerUUID == source })
+	}
+	return nodes
 }
 
 // handleAccountVersion answers a sidecar whose login the local server has refused.

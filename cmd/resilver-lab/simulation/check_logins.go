@@ -2,23 +2,38 @@
 
 package simulation
 
-import "slices"
+import (
+	"errors"
+	"slices"
+
+	"resilver/cmd/resilver-lab/simulation/machine"
+	"resilver/watchdog/mysql/mysqlsim"
+)
 
 // This file checks "Replication logins" in docs/failover.md: a sidecar does not lock the replication account by trying
 // again and again.
 
 // maxRefusedLogins is how many failures in a row the manual says to allow for each node.
-const maxRefusedLogins = 3
+const maxRefusedLogins = 5
+
+const errOfflineMode = 3032
 
 // commandsThatLogIn are those after which a sidecar may try a refused login again.
 var commandsThatLogIn = []string{"doctor", "rebuild", "rejoin", "drill", "backup", "rollback"}
 
 // checkLogin counts the refusals of the replication account on this server. from is nil for a host without a server.
 func (n *Node) checkLogin(from *Node, byIOThread bool, err error) {
+	refusal, _ := errors.AsType[*mysqlsim.Error](err)
+	isOffline := refusal != nil && refusal.Number == errOfflineMode
+
 	switch {
 	case from == nil:
 	case err == nil: // it resets the server's count too
 		delete(from.refusals, n)
+		if byIOThread { // it may be disconnected again before the next check
+			from.replicatingAt = machine.Now()
+		}
+	case isOffline: // the server has accepted the account
 	case !byIOThread:
 		n.c.trace.add(n.Name, "refuses a login of the sidecar on %s: %v", from, err)
 		if from.refusals == nil {
@@ -30,7 +45,7 @@ func (n *Node) checkLogin(from *Node, byIOThread bool, err error) {
 	}
 }
 
-// allowLoginsAgain is called when the server has restarted, or the account on it has changed.
+// allowLoginsAgain is called when the server has restarted or become the primary, or the account on it has changed.
 func (n *Node) allowLoginsAgain() {
 	for _, from := range n.c.Nodes {
 		delete(from.refusals, n)

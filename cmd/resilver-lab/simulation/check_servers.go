@@ -89,6 +89,7 @@ func (n *Node) checkServer() {
 	if st.Writable && !n.wasWritable {
 		if n != n.c.Primary() || n.terms == 0 {
 			n.terms++
+			n.allowLoginsAgain()
 		}
 		n.madeWritableAt = now
 		n.intent = intent{}

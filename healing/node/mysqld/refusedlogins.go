@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"reflect"
 	"slices"
 	"strconv"
 	"sync"
@@ -22,12 +23,14 @@ type LoginTester interface {
 // (FAILED_LOGIN_ATTEMPTS, max_password_errors). Time does not reset those counters, so any backoff would reach the
 // limit in the end. A sidecar has one, which all its procedures share.
 //
-// A refused login is tried again with other credentials, when the account's version on that server has changed, and
-// after [RefusedLogins.Forget].
+// A refused login is tried again with other credentials, when the account's version on that server has changed, when
+// that server has become the primary, and after [RefusedLogins.Forget].
 type RefusedLogins struct {
 	Tester LoginTester
 	// Version asks the sidecar of the server at address about an account. The result is zero if it does not answer.
 	Version func(ctx context.Context, address, user string) model.AccountVersion
+	// IsPrimary reports whether the server at address is the recorded primary.
+	IsPrimary func(address string) bool
 
 	servers sync.Map // a *loginHistory by address
 }
@@ -40,15 +43,18 @@ type loginHistory struct {
 }
 
 type refusal struct {
-	source  mysql.SourceConfig
-	err     error
-	version model.AccountVersion
+	source mysql.SourceConfig
+	err    error
+	// version was read before the login, so that it cannot include a fix that came too late for that. It is unknown for a
+	// first refusal, because a login that succeeds should not wait for it.
+	version   model.AccountVersion
+	byPrimary bool
 }
 
 // matches ignores the settings that have no effect on a login.
 func (r refusal) matches(source mysql.SourceConfig) bool {
 	old := r.source
-	return old.User == source.User && old.Password.Reveal() == source.Password.Reveal() && old.SourceTLS == source.SourceTLS &&
+	return old.User == source.User && old.Password.Reveal() == source.Password.Reveal() && reflect.DeepEqual(old.SourceTLS, source.SourceTLS) &&
 		old.Bind == source.Bind && old.GetSourcePublicKey == source.GetSourcePublicKey && old.PublicKeyPath == source.PublicKeyPath
 }
 
@@ -63,14 +69,14 @@ func (l *RefusedLogins) TryLogin(ctx context.Context, source mysql.SourceConfig)
 	}
 	defer history.endTurn()
 
-	l.dropOutdated(ctx, history, source)
+	version := l.dropOutdated(ctx, history, source)
 	if i := slices.IndexFunc(history.refusals, func(r refusal) bool { return r.matches(source) }); i >= 0 {
 		return fmt.Errorf("%w (not repeated until the account changes, or you run `resilver doctor` on this node)", history.refusals[i].err)
 	}
 
 	err = l.Tester.TryLogin(ctx, source)
 	if mysql.LoginRejected(err) {
-		history.refusals = append(history.refusals, refusal{source, err, l.Version(ctx, addressOf(source), source.User)})
+		history.refusals = append(history.refusals, refusal{source, err, version, l.IsPrimary(addressOf(source))})
 	}
 	return err
 }
@@ -98,17 +104,20 @@ func (l *RefusedLogins) OffersTLS(ctx context.Context, source mysql.SourceConfig
 	return offers, err
 }
 
-// dropOutdated forgets the refusals of source's account if that has changed. An unknown version is no change. The first
-// known one is, because the account may have been fixed in between.
-func (l *RefusedLogins) dropOutdated(ctx context.Context, history *loginHistory, source mysql.SourceConfig) {
+// dropOutdated forgets the refusals of source's account if that has changed, and returns its version if it had to ask. An
+// unknown version is no change. The first known one is, because the account may have been fixed in between. A promotion
+// counts too: a lock may have expired unnoticed, and must not keep this node from following the new primary.
+func (l *RefusedLogins) dropOutdated(ctx context.Context, history *loginHistory, source mysql.SourceConfig) model.AccountVersion {
 	if !history.refuses(source.User) {
-		return
+		return model.AccountVersion{}
 	}
-	if version := l.Version(ctx, addressOf(source), source.User); version.IsKnown() {
-		history.refusals = slices.DeleteFunc(history.refusals, func(r refusal) bool {
-			return r.source.User == source.User && !r.version.Equal(version)
-		})
-	}
+
+	version, isPrimary := l.Version(ctx, addressOf(source), source.User), l.IsPrimary(addressOf(source))
+	history.refusals = slices.DeleteFunc(history.refusals, func(r refusal) bool {
+		changed := version.IsKnown() && !r.version.Equal(version)
+		return r.source.User == source.User && (changed || isPrimary && !r.byPrimary)
+	})
+	return version
 }
 
 // awaitTurn waits until no other login to the server runs, so that concurrent callers share one refusal.

@@ -21,12 +21,17 @@ func (r *refusingSource) TryLogin(context.Context, mysql.SourceConfig) error {
 	return mysql.ErrLoginRefused
 }
 
-func TestRefusedLoginIsRepeatedOnceAfterAChange(t *testing.T) {
+func TestRefusedLoginIsRepeatedOnlyAfterAChange(t *testing.T) {
 	var source mysql.SourceConfig
 	var version model.AccountVersion
 	known := model.AccountVersion{ServerStart: time.Now(), Digest: "a"}
 	server := &refusingSource{}
-	logins := RefusedLogins{Tester: server, Version: func(context.Context, string, string) model.AccountVersion { return version }}
+	isPrimary := false
+	logins := RefusedLogins{
+		Tester:    server,
+		Version:   func(context.Context, string, string) model.AccountVersion { return version },
+		IsPrimary: func(string) bool { return isPrimary },
+	}
 
 	for _, step := range []struct {
 		what   string
@@ -39,10 +44,11 @@ func TestRefusedLoginIsRepeatedOnceAfterAChange(t *testing.T) {
 		{"the same answer as before", func() { version = known }, 0},
 		{"a setting that has no effect on a login", func() { source.Delay = 60 }, 0},
 		{"another password", func() { source.Password = secret.New("new") }, 1},
-		{"another server", func() { source.Host = "db3" }, 1},
+		{"another server", func() { source.Host = "db3" }, 2},
 		{"a change of the account", func() { version.Digest = "b" }, 1},
 		{"a restart of the server", func() { version.ServerStart = known.ServerStart.Add(time.Hour) }, 1},
-		{"an operator's command", logins.Forget, 1},
+		{"the server's promotion", func() { isPrimary = true }, 1},
+		{"an operator's command", logins.Forget, 2},
 	} {
 		server.logins = 0
 		step.change()
