@@ -191,6 +191,9 @@ func (r *Rebuild) undoRows(ctx context.Context) error {
 	})
 	if err != nil {
 		if !maybeApplied || errors.Is(err, mysql.ErrUndoStateUnknown) {
+			if !r.journal.NoSource { // the next rebuild needs the replica's delay and filters
+				r.opts.Threads.KeepRemovedSettings(r.journal.Primary, r.journal.Source)
+			}
 			return outcomef(errCancelled, "%w", err) // the archive is still kept
 		}
 		return err

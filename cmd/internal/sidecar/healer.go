@@ -84,6 +84,7 @@ func (s *Sidecar) preflightOptions(methods []method.Method) preflight.Options {
 		Dataless:          s.datalessGTIDs,
 		NeverAcknowledged: s.wasNeverAcknowledged,
 		LastRestore:       func() *state.Restore { return s.raft.State().Restore },
+		RemovedSettings:   s.threads.RemovedSettings,
 		DebianConfig:      s.opts.DebianConfig,
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/mysql/mysqlsim"
 	"resilver/watchdog/state"
 )
 
@@ -168,6 +169,35 @@ func TestDrillLeavesTheServerAlone(t *testing.T) {
 		c.Expect(r.Outcome == model.Passed, "the drill has ended as %s: %s", r.Outcome, r.Error)
 		c.Expect(mysqld.Alive(), "mysqld was restarted")
 		c.Expect(len(db2.KeptRows()) == 0, "the clone is still there")
+		c.AwaitHealthy()
+	})
+}
+
+func TestDelaySurvivesAFlashbackThatTheServerRefuses(t *testing.T) {
+	setup := Setup{Servers: 5, SemiSync: Asynchronous, Failover: true, Replicas: map[string]ReplicaSettings{"db5": {Delay: 5 * time.Second}}}
+	onBothEngines(t, setup, func(c *Cluster) {
+		db1, db5 := c.Node("db1"), c.Node("db5")
+		for _, n := range []*Node{db1, db5} { // db5 gets transactions that the failover loses
+			n.Partition(c.Nodes[1:4], Both, 30*time.Second)
+		}
+		c.Sleep(70 * time.Second)
+
+		await := db5.AtStep("sends BINLOG", func(s *Step) { s.Err = &mysqlsim.Error{Number: 1227, Message: "Access denied"} })
+		_, _ = db5.Resilver("rejoin", "--override", "not-delayed")
+		await()
+		c.AwaitHealthy()
+	})
+}
+
+func TestDelaySurvivesARebuildAfterAnAbandonedSourceChange(t *testing.T) {
+	setup := Setup{Engine: mysqlsim.MariaDB, Servers: 3, SemiSync: Asynchronous, Replicas: map[string]ReplicaSettings{"db3": {Delay: 20 * time.Second}}}
+	scenario(t, setup, func(c *Cluster) {
+		db1, db2, db3 := c.firstThree()
+		db3.AtStep("has run RESET SLAVE", func(*Step) { db3.KillSidecar(20 * time.Second) })
+		_, _ = db1.Resilver("switch", "db2")
+		c.must(db2.PurgeBinaryLogs())
+		c.Sleep(30 * time.Second)
+		_, _ = db3.Resilver("rejoin")
 		c.AwaitHealthy()
 	})
 }

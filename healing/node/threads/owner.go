@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/statedir"
@@ -258,6 +259,18 @@ func (o *Owner) AbandonSourceChange() {
 		}
 		r[Repoint] = record
 	})
+}
+
+// KeepRemovedSettings records the settings of a source that was removed for a change to primary that has failed.
+func (o *Owner) KeepRemovedSettings(primary string, settings mysql.SourceConfig) {
+	change := SourceChange{Primary: primary, Host: settings.Host, Port: settings.Port, Settings: &settings, Abandoned: true}
+	o.update(func(r Records) { r[Repoint] = Record{SourceChange: change} })
+}
+
+// RemovedSettings returns the replica's settings that an unfinished change of the source has saved, or nil.
+func (o *Owner) RemovedSettings() *mysql.SourceConfig {
+	record, _ := o.Record(Repoint)
+	return record.SourceChange.Settings
 }
 
 // ForgetReplacedData discards the records of stopped replication threads and of unfinished changes of the replication

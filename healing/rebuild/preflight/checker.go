@@ -44,6 +44,9 @@ type Options struct {
 	Password func() secret.Secret
 	// LastRestore returns the cluster's last restore, or nil. It may be nil.
 	LastRestore func() *state.Restore
+	// RemovedSettings returns the settings, such as the delay, of a source that resilver has removed from this replica
+	// and not configured again. It returns nil if there are none, and may be nil.
+	RemovedSettings func() *mysql.SourceConfig
 	// DebianConfig is the path of debian.cnf. If it is empty, the host has no maintenance login.
 	DebianConfig string
 }

@@ -61,7 +61,12 @@ func (o *Options) nextSource(
 
 	others := o.fetchReplicaAccounts(ctx, view, primary.Report.Node)
 	logins := o.candidateLogins(others)
-	if !hasSource && len(logins) > 0 {
+	if removed := o.removedSettings(); !hasSource && removed != nil {
+		var err error
+		if choice.source, err = withAddress(*removed, primary.Observation.Address); err != nil {
+			return choice.source, err
+		}
+	} else if !hasSource && len(logins) > 0 {
 		source, err := o.newSourceConfig(ctx, self, primary, logins[0], others, tester)
 		if err != nil {
 			return mysql.SourceConfig{}, err
@@ -75,6 +80,13 @@ func (o *Options) nextSource(
 		}
 	}
 	return choice.fallback(cmp.Or(others.queryErr, others.promotedErr))
+}
+
+func (o *Options) removedSettings() *mysql.SourceConfig {
+	if o.RemovedSettings == nil {
+		return nil
+	}
+	return o.RemovedSettings()
 }
 
 // candidateLogins returns the configured login and those of the other nodes, in the order in which to try them. It
