@@ -198,7 +198,7 @@ var replicationScenarios = []scenario{
 		primary, replica := l.newPair()
 		primary.process.Kill()
 		becomes(l, "the threads", replica.threads, "connecting/2003 yes")
-		is(l, "the lag is known", replica.source().Lag.Known, false)
+		becomes(l, "the lag is known", func() bool { return replica.source().Lag.Known }, false)
 		primary.start()
 		becomes(l, "the threads", replica.threads, "yes yes")
 
