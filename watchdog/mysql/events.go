@@ -213,6 +213,14 @@ func (s *Server) SetEventsEnabled(ctx context.Context, events []state.Event, ena
 	if len(events) == 0 {
 		return nil
 	}
+	if earlier := s.eventChange.Load(); earlier != nil { // it may still take effect, and would then undo this change
+		select {
+		case <-earlier.ended:
+		default:
+			return fmt.Errorf("alter events: %w: an earlier ALTER EVENT is still running", ErrStatementTimeout)
+		}
+	}
+
 	ss, err := s.session(ctx)
 	if err != nil {
 		return err
@@ -232,6 +240,9 @@ func (s *Server) SetEventsEnabled(ctx context.Context, events []state.Event, ena
 		if slices.Contains(events, eventOf(event)) {
 			err = errors.Join(err, ss.alterEvent(ctx, event, status, false), event.err())
 		}
+	}
+	if ss.abandoned {
+		s.eventChange.Store(ss)
 	}
 	return err
 }

@@ -297,3 +297,15 @@ func TestPrimaryThatFailsRightAfterItsPromotionRunsNoEvents(t *testing.T) {
 		c.AwaitHealthy()
 	})
 }
+
+// The ALTER EVENT that began the switchover cannot be killed, and takes effect after the rollback.
+func TestAbortedSwitchoverKeepsTheEventsDespiteAHungDisk(t *testing.T) {
+	onBothEngines(t, Setup{Servers: 3, SemiSync: Asynchronous}, func(c *Cluster) {
+		db1 := c.Node("db1")
+		db1.AtStep("sends ALTER DEFINER", func(*Step) { db1.DataDisk.Hang(20 * time.Second) })
+		_, err := db1.Resilver("switch", "db2")
+		c.Expect(err != nil, "the switchover has succeeded")
+		c.Sleep(20 * time.Second)
+		c.AwaitHealthy()
+	})
+}

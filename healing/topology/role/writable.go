@@ -143,13 +143,16 @@ func (r *Reconciler) undoPromotion(ctx context.Context) error {
 	r.disconnectClients(ctx, demoted)
 	demoted.Release(ctx)
 
-	if obs := r.opts.Server.Observe(ctx); canAlterEvents(&obs) { // the promotion may have enabled them
+	saved := PersistentState{MayRunEvents: true} // the promotion may have enabled them
+	if obs := r.opts.Server.Observe(ctx); canAlterEvents(&obs) {
 		settings, err := r.opts.Server.PrimarySettings(ctx)
 		if err := errors.Join(err, r.opts.Server.SetEventsEnabled(ctx, settings.Events, false)); err != nil {
 			r.opts.Logger.Warn("the events of this former primary are still enabled", "error", err)
+		} else {
+			saved.MayRunEvents = false
 		}
 	}
-	r.save(PersistentState{})
+	r.save(saved)
 	r.opts.TriggerProbe()
 	return nil
 }
