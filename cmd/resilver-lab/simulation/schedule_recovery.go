@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/simulation/machine"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql/mysqlsim"
 	"resilver/watchdog/state"
 )
@@ -64,6 +65,8 @@ func (s *schedule) attend() {
 		for _, n := range s.Nodes {
 			switch guard := n.blockingGuard(); {
 			case s.Ended():
+			case s.strayRow != 0 && n.isStuckAfterFlashback():
+				s.leaveToOperator(n, "breaker")
 			case s.isLeftInSourceChange(n):
 				n.resumeReplication()
 			case s.isLeftInChain(n):
@@ -118,6 +121,14 @@ func (n *Node) resumeReplication() {
 	n.c.note("an operator starts replication on %s", n)
 	n.mayAcknowledgeLate = true
 	_ = n.SQL(n.c.Say("START REPLICA"))
+}
+
+// isStuckAfterFlashback reports whether a flashback has met rows that differ for another reason. It then fails.
+func (n *Node) isStuckAfterFlashback() bool {
+	st, _ := n.Server()
+	own := n.ownStatus()
+	return own != nil && own.Rebuild != nil && own.Rebuild.Method == model.MethodFlashback && own.Rebuild.Step == state.StepVerify &&
+		st.Channel != nil && st.Channel.ApplierErrno != 0
 }
 
 // isLeftInChain reports whether a replica that could not be repointed still replicates through its former source.
