@@ -369,3 +369,19 @@ func TestFencedWhileTheLeaseChanges(t *testing.T) {
 		expectRecovery(c)
 	})
 }
+
+// While state_dir hangs, the fence process fences on its own, and cannot tell the sidecar.
+func TestFenceDuringAHungDiskIsNotTakenForAnOperators(t *testing.T) {
+	inParallel(t)
+	for _, hungBefore := range []time.Duration{700 * time.Millisecond, 1400 * time.Millisecond, 2100 * time.Millisecond} {
+		subScenario(t, hungBefore.String(), failoverSetup(mysqlsim.MySQL, Asynchronous), func(c *Cluster) {
+			db1 := c.Node("db1")
+			db1.MustRun("pause", "--reason", "no failover", "--for", "1m")
+			db1.StateDisk.Hang(12 * time.Second)
+			c.Sleep(hungBefore)
+			db1.Isolate(15 * time.Second)
+			c.Sleep(20 * time.Second)
+			c.Expect(c.AwaitHealthy() == db1, "there was a failover")
+		})
+	}
+}

@@ -69,6 +69,7 @@ type LeaseHolder struct {
 	own          HolderState
 	other        HolderState   // as last read from the store
 	lastAlive    time.Duration // when mysqld last answered
+	writeFailed  time.Duration // when a write to the store last failed; zero if none has
 	history      observationHistory
 	shutdown     shutdownTracker
 	voterClocks  map[string][]clockSample // newest first
@@ -174,7 +175,13 @@ func (h *LeaseHolder) publish(change func(*HolderState)) error {
 	h.writeMu.Lock()
 	defer h.writeMu.Unlock()
 	own, _ := h.states()
-	return h.opts.Store.Write(h.opts.Standby, own)
+	err := h.opts.Store.Write(h.opts.Standby, own)
+	if err != nil {
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		h.writeFailed = h.opts.Clock()
+	}
+	return err
 }
 
 // states returns the state of this process, and the last known state of the other process that enforces the primary
@@ -236,6 +243,14 @@ func (h *LeaseHolder) Fenced() bool {
 	h.readOther()
 	s := h.combinedState()
 	return s.FencedAt > s.SetWritableAt
+}
+
+// MayBeFencedUnnoticed reports whether the store has just failed. The other process then sees no renewals and fences on
+// its own, but [LeaseHolder.Fenced] shows that only once the disk responds again.
+func (h *LeaseHolder) MayBeFencedUnnoticed() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.lease != nil && h.writeFailed != 0 && h.opts.Clock()-h.writeFailed < h.lease.TTL
 }
 
 // FencedAt returns when the server was fenced. It returns zero if the server has not been fenced since it was last made

@@ -123,7 +123,7 @@ func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Ob
 		saved.HadSource = len(obs.Sources) > 0
 		saved.Async = !obs.SemiSync.On
 		saved.ManualReadOnly = false
-	case r.manuallyReadOnly(obs):
+	case r.manuallyReadOnly(obs) && !r.opts.LeaseHolder.MayBeFencedUnnoticed():
 		saved.WasWritable = false
 		saved.ManualReadOnly = true
 	}
