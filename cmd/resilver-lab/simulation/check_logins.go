@@ -26,6 +26,8 @@ func (n *Node) checkLogin(from *Node, byIOThread bool, err error) {
 	refusal, _ := errors.AsType[*mysqlsim.Error](err)
 	isOffline := refusal != nil && refusal.Number == errOfflineMode
 
+	n.refusesAccount = err != nil && !isOffline
+
 	switch {
 	case from == nil:
 	case err == nil: // it resets the server's count too
@@ -67,5 +69,6 @@ func (n *Node) allowLoginsFor(command string) {
 func (n *Node) AlterReplicationAccount(change string) error {
 	n.c.note("an operator changes the replication account on %s", n)
 	defer n.allowLoginsAgain()
+	n.refusesAccount = false
 	return n.changeLocally("ALTER USER '" + replicationAccount + "'@'%' " + change)
 }

@@ -34,7 +34,7 @@ type serverHistory struct {
 	sidecarAbsentAt, unfencedAt time.Time
 	// mayAcknowledgeLate is set while docs/semi-sync.md allows it to acknowledge the commits of a former primary.
 	mayAcknowledgeLate bool
-	// Since it last replicated from the primary, its sidecar may have missed a role change, or has been refused a login.
+	// Since it last replicated from the primary, it may have missed a role change, or its sidecar was refused a login.
 	// It may then keep replicating through its former source; see docs/limits.md.
 	mayHaveMissedChange, wasRefused bool
 
@@ -45,6 +45,7 @@ type serverHistory struct {
 	sidecarStartedReceiverAt time.Time      // zero if the I/O thread is stopped, or somebody else has started it
 	sidecarStarts            int
 	refusals                 map[*Node]int // refused logins of its sidecar, by server
+	refusesAccount           bool          // its server has refused the last login of the replication account
 }
 
 // watch runs the periodic checks until the run ends.
@@ -82,6 +83,7 @@ func (n *Node) checkServer() {
 		n.sidecarAbsentAt = now
 	}
 	if !up {
+		n.mayHaveMissedChange = true
 		return
 	}
 

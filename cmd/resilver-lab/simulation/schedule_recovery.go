@@ -65,6 +65,8 @@ func (s *schedule) attend() {
 		for _, n := range s.Nodes {
 			switch guard := n.blockingGuard(); {
 			case s.Ended():
+			case s.isCalm() && n.refusesAccount: // the lock has come back with a clone
+				_ = n.AlterReplicationAccount("ACCOUNT UNLOCK")
 			case s.strayRow != 0 && n.isStuckAfterFlashback():
 				s.leaveToOperator(n, "breaker")
 			case s.isLeftInSourceChange(n):

@@ -59,7 +59,7 @@ func (m *semiSyncSource) forgetPositions() {
 // that wait.
 func (s *Server) switchSemiSync(enabled bool) {
 	s.semiSync.forgetPositions()
-	s.semiSync.active = enabled && (s.engine == MariaDB || !s.skipsWait())
+	s.semiSync.active = enabled && !s.stopping && (s.engine == MariaDB || !s.skipsWait())
 }
 
 // reviewSemiSync follows an acknowledgement, or a change of the replicas or the settings.
