@@ -117,7 +117,7 @@ func (n *Node) checkServer() {
 	switch {
 	case n == n.c.Primary(), n.Source() == n.c.Primary() && st.Channel.Connected && st.Channel.ApplierRunning:
 		n.mayAcknowledgeLate, n.mayHaveMissedChange, n.wasRefused = false, false, false
-	case now.Sub(n.sidecarAbsentAt) < time.Second, now.Before(n.c.partitionsEndAt), !n.StateDisk.Works():
+	case now.Sub(n.sidecarAbsentAt) < time.Second, now.Before(n.c.partitionsEndAt), !n.StateDisk.Works(), n.c.isPrimaryAbsent():
 		n.mayHaveMissedChange = true
 	}
 	if st.Channel != nil {
@@ -125,6 +125,12 @@ func (n *Node) checkServer() {
 		n.checkAcknowledgesOnlyPrimary(st)
 		n.mayAcknowledgeLate = n.mayAcknowledgeLate || !n.Sidecar.Running() || !n.DataDisk.Works() || !st.Channel.ApplierRunning
 	}
+}
+
+// isPrimaryAbsent reports whether no replica can be repointed now, because the primary or its sidecar does not answer.
+func (c *Cluster) isPrimaryAbsent() bool {
+	primary := c.Primary()
+	return !primary.Sidecar.Running() || !primary.Mysqld.Running()
 }
 
 func (n *Node) wasPrimaryTwice() bool { return n.terms > 1 }

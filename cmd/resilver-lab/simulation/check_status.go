@@ -98,7 +98,9 @@ func (c *Cluster) findUntruth(status *admin.Status) string {
 		return ""
 	}
 	if n := c.Node(writes.Node); n != nil && !writes.Blocked {
+		st, _ := n.Server()
 		switch {
+		case st.Offline && !st.ReadOnly: // it is slow to shut down, and shown with an unreachable SQL port
 		case n.Mysqld.Alive() && !n.Mysqld.Running(): // it is presumed to be writable, and shown as not answering
 		case isOld(n.writableAt):
 			return fmt.Sprintf("%s takes writes, but it is not writable", n)

@@ -67,6 +67,8 @@ func (s *schedule) attend() {
 			case s.Ended():
 			case s.isCalm() && n.refusesAccount: // the lock has come back with a clone
 				_ = n.AlterReplicationAccount("ACCOUNT UNLOCK")
+			case s.isCalm() && n.waitsForAWrongTime():
+				s.leaveToOperator(n, "broken-long-enough")
 			case s.strayRow != 0 && n.isStuckAfterFlashback():
 				s.leaveToOperator(n, "breaker")
 			case s.isLeftInSourceChange(n):
@@ -105,13 +107,12 @@ func (s *schedule) isLeftInSourceChange(n *Node) bool {
 	st, _ := n.Server()
 	own := n.ownStatus()
 	switch {
-	case !s.isCalm(), own == nil, n == s.Primary(), n.hasStoppedThread():
+	case !s.isCalm(), own == nil, n == s.Primary(), n.hasStoppedThread(), !n.wasRefused && !s.hasPurged:
 		return false
 	case st.Channel == nil:
-		return n.wasRefused && own.Reason == state.NoSource
+		return own.Reason == state.NoSource
 	}
-	isStopped := !st.Channel.ReceiverRunning && st.Channel.ReceiverErrno == 0 && n.showsStopWithoutHold()
-	return isStopped && (n.wasRefused || s.hasPurged)
+	return !st.Channel.ReceiverRunning && st.Channel.ReceiverErrno == 0 && n.showsStopWithoutHold()
 }
 
 // resumeReplication does what `resilver status` advises.
@@ -131,6 +132,12 @@ func (n *Node) isStuckAfterFlashback() bool {
 	own := n.ownStatus()
 	return own != nil && own.Rebuild != nil && own.Rebuild.Method == model.MethodFlashback && own.Rebuild.Step == state.StepVerify &&
 		st.Channel != nil && st.Channel.ApplierErrno != 0
+}
+
+// waitsForAWrongTime reports whether the node's fault is dated in the future, by a clock that has been set back since.
+func (n *Node) waitsForAWrongTime() bool {
+	own := n.ownStatus()
+	return own != nil && slices.ContainsFunc(own.Conditions, func(c state.Condition) bool { return c.Since.Sub(machine.Now()) > time.Minute })
 }
 
 // isLeftInChain reports whether a replica that could not be repointed still replicates through its former source.
