@@ -27,7 +27,7 @@ type serverHistory struct {
 	madeWritableAt time.Time
 	terms          int // how often it has become the primary
 	// When each of these last held. They show whether a status was true a moment ago.
-	writableAt, replicatingAt, semiSyncAt time.Time
+	writableAt, looksWritableAt, replicatingAt, semiSyncAt time.Time
 	// committingSince is the start of the current run of commits without a pause.
 	committingSince, lastCommitAt time.Time
 	// sidecarAbsentAt is when its sidecar last did not run, and unfencedAt when its fence process did not either.
@@ -98,6 +98,9 @@ func (n *Node) checkServer() {
 		n.checkHasAcknowledgedWrites()
 	}
 	n.wasWritable = st.Writable
+	if !st.ReadOnly { // a server that hangs or shuts down is presumed to be writable, and its fault is shown beside that
+		n.looksWritableAt = now
+	}
 	if !n.Mysqld.Running() {
 		return
 	}

@@ -86,9 +86,9 @@ func (c *Cluster) findUntruth(status *admin.Status) string {
 		n.checkServer() // an I/O thread may have connected since the last check
 		switch {
 		case shown.Health != state.HealthHealthy:
-		case shown.Role == state.RolePrimary && isOld(n.writableAt):
+		case shown.Role == state.RolePrimary && isOld(n.looksWritableAt):
 			return fmt.Sprintf("%s is a healthy primary, but it is not writable", n)
-		case shown.Role == state.RoleReplica && isOld(n.replicatingAt) && isOld(n.writableAt): // the role can be newer
+		case shown.Role == state.RoleReplica && isOld(n.replicatingAt) && isOld(n.looksWritableAt): // the role can be newer
 			return fmt.Sprintf("%s is a healthy replica, but it does not replicate", n)
 		}
 	}
@@ -98,13 +98,10 @@ func (c *Cluster) findUntruth(status *admin.Status) string {
 		return ""
 	}
 	if n := c.Node(writes.Node); n != nil && !writes.Blocked {
-		st, _ := n.Server()
 		switch {
-		case st.Offline && !st.ReadOnly: // it is slow to shut down, and shown with an unreachable SQL port
-		case n.Mysqld.Alive() && !n.Mysqld.Running(): // it is presumed to be writable, and shown as not answering
-		case isOld(n.writableAt):
+		case isOld(n.looksWritableAt):
 			return fmt.Sprintf("%s takes writes, but it is not writable", n)
-		case status.Quorum && status.SemiSync.Is(admin.SemiSyncProtected) && isOld(n.semiSyncAt):
+		case status.Quorum && status.SemiSync.Is(admin.SemiSyncProtected) && n.Mysqld.Running() && isOld(n.semiSyncAt):
 			return fmt.Sprintf("writes are protected, but %s does not use semi-sync", n)
 		}
 	}

@@ -77,8 +77,7 @@ func (s *schedule) attend() {
 				s.note("an operator points %s at the primary", n)
 				_ = n.ReplicateFrom(s.Primary())
 				wasChained[n] = true
-			case wasChained[n] && s.isCalm() && n.shows(state.ErrantTransactions):
-				// It has fetched what only the former primary had.
+			case s.isCalm() && n.Source() == s.Primary() && n.shows(state.ErrantTransactions) && (wasChained[n] || n.isReplicating()):
 				s.heal(n, "rejoin")
 			case (guard == "not-delayed" || guard == "same-filters") && s.Replicas[n.Name] != (ReplicaSettings{}):
 				s.heal(n, n.healingCommand())
@@ -147,6 +146,8 @@ func (s *schedule) isLeftInChain(n *Node) bool {
 	isChained := n != s.Primary() && n.Source() != s.Primary() && st.Channel != nil && st.Channel.Connected && st.Channel.ApplierRunning
 	return s.isCalm() && primary.Writable && isChained && (n.mayHaveMissedChange || n.wasRefused)
 }
+
+func (n *Node) isReplicating() bool { return n.servedSince(machine.Now().Add(-time.Second)) }
 
 // shows reports whether the node's own status has a condition.
 func (n *Node) shows(id state.ID) bool {
