@@ -394,7 +394,7 @@ func (r *Reconciler) disableOldEvents(ctx context.Context, record *state.Primary
 	switchedOver := record.RoleChange.From == r.opts.Node && record.LastFailover() == nil
 	if !switchedOver {
 		if err := r.opts.Server.SetEventsEnabled(ctx, r.eventsLease(record).Events, false); err != nil {
-			if mysql.IsInterrupted(err) || !r.opts.Server.Observe(ctx).Reachable {
+			if obs := r.opts.Server.Observe(ctx); mysql.IsInterrupted(err) || !obs.Reachable || !canAlterEvents(&obs) {
 				return err
 			}
 			r.opts.Logger.Warn("the events of this former primary are still enabled", "error", err)
@@ -402,7 +402,7 @@ func (r *Reconciler) disableOldEvents(ctx context.Context, record *state.Primary
 	}
 
 	saved := r.saved
-	saved.MayRunEvents, saved.WasWritable, saved.ManualReadOnly, saved.Promoting = false, false, false, false
+	saved.MayRunEvents, saved.WasWritable, saved.ManualReadOnly = false, false, false
 	r.save(saved)
 	return nil
 }

@@ -25,7 +25,7 @@ type PersistentState struct {
 	// RepointedEpoch identifies the last role change for which this replica was repointed. If it replicates from the
 	// old primary again later, that chain is deliberate and is left alone.
 	RepointedEpoch uint64 `json:"followed,omitempty"`
-	// MayRunEvents is set from when this node stops being the primary until its scheduled events are disabled.
+	// MayRunEvents is set at a promotion, or when this node stops being the primary, until its scheduled events are disabled.
 	MayRunEvents bool `json:"may_run_events,omitempty"`
 
 	// ReleasedLease is a lease that this primary has given up, or failed to record. It is kept until the server is seen
@@ -47,7 +47,7 @@ type PersistentState struct {
 
 // mayRunEvents reports whether a node that is not the primary may still have the events of one enabled.
 func (s PersistentState) mayRunEvents() bool {
-	return s.MayRunEvents || s.WasWritable || s.ManualReadOnly || s.Promoting
+	return s.MayRunEvents || s.WasWritable || s.ManualReadOnly
 }
 
 // legacyHolds is how earlier releases recorded the threads that they had stopped.

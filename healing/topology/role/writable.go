@@ -129,7 +129,7 @@ func (r *Reconciler) startScheduler(ctx context.Context, record *state.PrimaryRe
 // markPromoting persists that a role change is about to make the server writable.
 func (r *Reconciler) markPromoting() {
 	saved := r.saved
-	saved.Promoting = true
+	saved.Promoting, saved.MayRunEvents = true, true
 	r.save(saved)
 }
 
