@@ -18,6 +18,9 @@ type intent struct {
 	mustStayStopped bool
 }
 
+// catchUpTime is how long a candidate may replicate from another replica before it is promoted.
+const catchUpTime = 10 * time.Second
+
 // The threads, as STOP REPLICA names them.
 const (
 	IOThread  = "IO_THREAD"
@@ -37,7 +40,13 @@ func (n *Node) checkIntent(channel *mysqlsim.Channel) {
 	want := n.intent
 	switch {
 	case want.mustStayStopped && isRunning(channel, want.stopped):
-		n.c.Failf("the %s of %s runs, although an operator has stopped it", want.stopped, n)
+		n.intent.mustStayStopped = false
+		started := machine.Now()
+		machine.After(catchUpTime, func() {
+			if n.madeWritableAt.Before(started) {
+				n.c.Failf("the %s of %s was started %s ago, although an operator had stopped it", want.stopped, n, catchUpTime)
+			}
+		})
 	case !channel.ApplierRunning:
 	case channel.Delay != want.Delay:
 		n.c.Failf("%s applies with a delay of %s, but an operator has set %s", n, channel.Delay, want.Delay)
