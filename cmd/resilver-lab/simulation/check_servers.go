@@ -263,6 +263,9 @@ func (n *Node) checkAcknowledgesOnlyPrimary(st mysqlsim.State) {
 	if !st.SemiSyncReplica || n.Source() == primary || started.Sub(primary.madeWritableAt) < time.Second {
 		return
 	}
+	if source := n.Source(); source != nil && source.Source() == primary { // a rebuild keeps a chain
+		return
+	}
 	knows := n.statusAt.Sub(started) > settled && n.status.Writes != nil && n.status.Writes.Node == primary.Name
 	if knows && n.statusAt.Sub(started) < 2*settled && primary.wasWritable {
 		n.c.Failf("the sidecar on %s has started the I/O thread with semi-sync towards %s, although %s is the primary", n, n.Source(), primary)

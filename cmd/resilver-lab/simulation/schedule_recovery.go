@@ -166,7 +166,8 @@ func (s *schedule) needsOperator(guard string) bool {
 	case "semi-sync": // no other replica acknowledges
 		return s.SemiSync == Strict || s.SemiSync == OptionFiles
 	case "donor": // its commits wait for the replica that needs the clone
-		return s.hasPurged && s.needsOnlyAcknowledger()
+		st, _ := s.Primary().Server()
+		return st.Waiting > 0 && s.needsOnlyAcknowledger()
 	}
 	return false
 }
