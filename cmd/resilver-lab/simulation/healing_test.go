@@ -201,3 +201,18 @@ func TestDelaySurvivesARebuildAfterAnAbandonedSourceChange(t *testing.T) {
 		c.AwaitHealthy()
 	})
 }
+
+func TestReplicaRejoinsAfterStoppingAtALostTransaction(t *testing.T) {
+	setup := healingSetup(Asynchronous)
+	setup.Servers = 5
+	onBothEngines(t, setup, func(c *Cluster) {
+		db1, db5, id := c.Node("db1"), c.Node("db5"), int64(-1)
+		db1.Partition(c.Nodes[1:4], Both, 30*time.Second)
+		c.must(db5.InsertRow(id))
+		c.must(db1.SQL(insertStatement(id, 0))) // only db5 receives it
+		c.Sleep(time.Second)
+		db1.Isolate(30 * time.Second)
+		c.AwaitNewPrimary(db1, 30*time.Second)
+		c.AwaitHealthy()
+	})
+}

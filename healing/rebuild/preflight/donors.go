@@ -201,27 +201,35 @@ func isReplicating(obs *state.Observation) bool {
 	return src != nil && src.Receiver.Running == state.ThreadRunning && src.Applier.Running == state.ThreadRunning
 }
 
-// missingOnDonor returns the GTIDs that a donor must have but lacks. It must have every transaction that this node
-// shares with the primary, and the one at which this node's applier has stopped.
+// missingOnDonor returns the GTIDs that a donor must have but lacks: those that this node has executed, and the one at
+// which its applier has stopped. Only those count that the primary has; the others are errant, and no donor gets them.
 func (c *factCollector) missingOnDonor(localExecuted, donorExecuted string) (string, error) {
-	// With the server_id cleared, the GTID domains that the primary has deleted do not count as shared. They are not
-	// errant, but no donor needs them.
-	primary := c.facts.Primary.Observation
-	primary.ServerID = 0
-	notOnPrimary, err := state.ErrantGTIDs(localExecuted, c.facts.Self.ServerID, primary)
+	executed, err := c.sharedWithPrimary(localExecuted)
 	if err != nil {
 		return "", err
 	}
-
-	shared, err := gtidset.Subtract(localExecuted, notOnPrimary)
+	failing, err := c.sharedWithPrimary(c.failingGTID())
 	if err != nil {
 		return "", err
 	}
-	needed, err := gtidset.Union(shared, c.failingGTID())
+	needed, err := gtidset.Union(executed, failing)
 	if err != nil {
 		return "", err
 	}
 	return gtidset.Subtract(needed, donorExecuted)
+}
+
+// sharedWithPrimary returns those of this node's GTIDs that the primary has.
+func (c *factCollector) sharedWithPrimary(gtids string) (string, error) {
+	// With the server_id cleared, the GTID domains that the primary has deleted do not count as shared. They are not
+	// errant, but no donor needs them.
+	primary := c.facts.Primary.Observation
+	primary.ServerID = 0
+	notOnPrimary, err := state.ErrantGTIDs(gtids, c.facts.Self.ServerID, primary)
+	if err != nil {
+		return "", err
+	}
+	return gtidset.Subtract(gtids, notOnPrimary)
 }
 
 // failingGTID returns the transaction at which the applier has stopped, or "".
