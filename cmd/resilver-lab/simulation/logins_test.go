@@ -5,6 +5,8 @@ package simulation
 import (
 	"testing"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // In these scenarios check_logins.go fails if a refused login is repeated. Each then fixes the account, and expects the
@@ -61,6 +63,22 @@ func TestRefusedLoginIsNotRepeatedAtACandidate(t *testing.T) {
 		c.ExpectText(db1.Status().Verdict.Failover, "NOT READY")
 
 		c.must(db2.AlterReplicationAccount("IDENTIFIED BY '" + replicationPassword + "'"))
+		c.AwaitHealthy()
+	})
+}
+
+func TestRebuildStartsSoonAfterTheAccountIsFixed(t *testing.T) {
+	onBothEngines(t, healingSetup(Asynchronous), func(c *Cluster) {
+		db1, db2 := c.Node("db1"), c.Node("db2")
+		db2.PowerCycle(10 * time.Second)
+		c.Sleep(5 * time.Second)
+		c.must(db1.PurgeBinaryLogs())
+		c.Sleep(10 * time.Second) // the I/O thread has stopped, so only the sidecar logs in
+		c.must(db1.AlterReplicationAccount(lockAccount))
+		db1.expectRefusals(2*time.Minute, db2)
+
+		c.must(db1.AlterReplicationAccount(unlockAccount))
+		db2.AwaitRecord(state.TriggerAuto, 90*time.Second)
 		c.AwaitHealthy()
 	})
 }

@@ -15,12 +15,12 @@ import (
 	"resilver/watchdog/state"
 )
 
-// A successful test login is cached for loginValidFor. A refused or inconclusive one is retried with a backoff from
-// minLoginRetryDelay to maxLoginRetryDelay.
+// The source's answer to a test login is cached for loginValidFor; [mysqld.RefusedLogins] decides whether a refused one
+// is repeated then. An inconclusive login is retried with a backoff from minLoginRetryDelay to maxLoginRetryDelay.
 //
 // Without the cache, a rebuild that another guard blocks would log in every few seconds, for days. A source logs each
-// attempt, and counts it towards MAX_CONNECTIONS_PER_HOUR. It may also lock the account after refused logins
-// (FAILED_LOGIN_ATTEMPTS), or block the host after aborted ones (max_connect_errors, 100 by default).
+// attempt, and counts it towards MAX_CONNECTIONS_PER_HOUR. It may also block the host after aborted logins
+// (max_connect_errors, 100 by default).
 const (
 	loginValidFor      = time.Minute
 	minLoginRetryDelay = 5 * time.Minute
@@ -165,35 +165,31 @@ func (l *loginCache) check(
 		l.resetFor(source)
 	}
 	if !bypassCache && time.Now().Before(l.validUntil) {
-		return l.refusalMessage(), l.err
+		return l.refusal, l.err
 	}
 
 	err = login(ctx, source)
 	refused := errors.Is(err, mysql.ErrLoginRefused)
 	if err != nil && !refused && ctx.Err() != nil {
-		return l.refusalMessage(), err
+		return l.refusal, err
 	}
 
-	l.err = err
-	switch {
-	case err == nil:
-		l.refusal = ""
-		l.retryDelay = 0
-		l.validUntil = time.Now().Add(loginValidFor)
-		return "", nil
-	case errors.Is(err, mysql.ErrLoginUntested): // it never succeeds here, so an old refusal would stay forever
-		l.refusal = ""
-	case refused:
-		if l.refusal == "" {
-			l.retryDelay = 0
+	if err == nil || refused {
+		l.refusal, l.err, l.retryDelay = "", nil, 0
+		if refused {
+			l.refusal = err.Error()
 		}
-		l.refusal = err.Error()
-		l.err = nil
+		l.validUntil = time.Now().Add(loginValidFor)
+		return l.refusal, nil
 	}
 
+	if errors.Is(err, mysql.ErrLoginUntested) { // it never succeeds here, so an old refusal would stay forever
+		l.refusal = ""
+	}
+	l.err = err
 	l.retryDelay = min(max(minLoginRetryDelay, 2*l.retryDelay), maxLoginRetryDelay)
 	l.validUntil = time.Now().Add(l.retryDelay)
-	return l.refusalMessage(), l.err
+	return l.refusal, l.err
 }
 
 // resetFor discards the cached login result, and makes the cache refer to the new replication settings in source. The
@@ -204,14 +200,6 @@ func (l *loginCache) resetFor(source mysql.SourceConfig) {
 	l.err = nil
 	l.retryDelay = 0
 	l.validUntil = time.Time{}
-}
-
-// refusalMessage returns the cached refusal with the time of the next attempt, or "". The caller holds l.mu.
-func (l *loginCache) refusalMessage() string {
-	if l.refusal == "" {
-		return ""
-	}
-	return fmt.Sprintf("%s (resilver retries after %s, or when you run `resilver rebuild`)", l.refusal, state.StampOf(l.validUntil))
 }
 
 // cachingLoginTester is the mysqld.LoginTester for plans, which are made every few seconds. A login that only mysqld can test

@@ -97,18 +97,17 @@ func TestWithPassword(t *testing.T) {
 	}
 }
 
-// TestRefusedLoginIsNotRepeated checks that every result is cached, because a source may lock the account, block the
-// host or limit the number of logins. Only a success or another password clears a refusal; an unreachable source does
-// not.
-func TestRefusedLoginIsNotRepeated(t *testing.T) {
+// TestLoginResultIsCached covers every result, because a source may block the host or limit the number of logins. Only a
+// success or another password clears a refusal; an unreachable source does not.
+func TestLoginResultIsCached(t *testing.T) {
 	wrong := mysql.SourceConfig{User: "repl", Password: secret.New("wrong")}
 	refusal := fmt.Errorf("log in: %w: Access denied", mysql.ErrLoginRefused)
 	silence := errors.New("no route")
 	for name, c := range map[string]struct {
 		answer  error
 		refused bool
-		want    int // at 0, 5, 15, 35 and 75 minutes, then each hour
-	}{"refused": {refusal, true, 5 + 22}, "silence": {silence, false, 5 + 22}, "let in": {nil, false, 24 * 60}} {
+		want    int // after silence: at 0, 5, 15, 35 and 75 minutes, then each hour
+	}{"refused": {refusal, true, 24 * 60}, "silence": {silence, false, 5 + 22}, "let in": {nil, false, 24 * 60}} {
 		synctest.Test(t, func(t *testing.T) {
 			var l loginCache
 			asked := 0
@@ -116,9 +115,6 @@ func TestRefusedLoginIsNotRepeated(t *testing.T) {
 				why, err := l.check(t.Context(), wrong, false, func(context.Context, mysql.SourceConfig) error { asked++; return c.answer })
 				if why != "" != c.refused || c.refused && err != nil || !c.refused && !errors.Is(err, c.answer) {
 					t.Fatalf("%s: %q, %v", name, why, err)
-				}
-				if next := "retries after " + state.StampOf(l.validUntil).String(); why != "" && (!strings.Contains(why, next) || !l.validUntil.After(time.Now())) {
-					t.Fatalf("%q does not say %q", why, next)
 				}
 			}
 			if asked != c.want {
@@ -149,7 +145,7 @@ func TestRefusedLoginIsNotRepeated(t *testing.T) {
 		}
 		time.Sleep(3 * minLoginRetryDelay)
 		before := time.Now()
-		if why, err := ask(right, refusal); why == "" || err != nil || l.validUntil.Sub(before) != minLoginRetryDelay {
+		if why, err := ask(right, refusal); why == "" || err != nil || l.validUntil.Sub(before) != loginValidFor {
 			t.Errorf("refused after silence: %q, %v, again after %s", why, err, l.validUntil.Sub(before))
 		}
 		again = true // the account is fixed, and an operator requests a rebuild
