@@ -193,7 +193,8 @@ crash: ## inject a fault at every point of a simulated rebuild, about 2 minutes;
 
 # The simulation needs a patched standard library. go vet cannot check it with that, so make lint does without.
 simulation = -trimpath -vet=off -tags simulation -overlay $$(go run ./cmd/resilver-lab/simulation/overlay .lab/overlay) -timeout 0
-simulation_args = -args -traces $(CURDIR)/.lab/traces $(if $(SEED),-seed $(SEED))
+# The default of SEED, further down, changes with each commit, and the scenarios must not.
+simulation_args = -args -traces $(CURDIR)/.lab/traces $(if $(filter-out file,$(origin SEED)),-seed $(SEED))
 schedules = SHOW=' simulated ' CGO_ENABLED=0 .ci/gotest $@ $(simulation) -run '^TestSchedules$$' ./cmd/resilver-lab/simulation \
 	$(simulation_args) -for $(or $(FOR),3m) -runs $(or $(RUNS),0)
 
