@@ -23,25 +23,36 @@ func (n *Node) beginSlowRebuild() {
 	})
 }
 
-// The only replica is promoted in the usual time, although a scan or a restart holds its threads.
-func TestFailoverPreemptsHolds(t *testing.T) {
-	inParallel(t)
-	for command, step := range map[string]string{"scan": "has run STOP", "restart": "logs restart started"} {
-		t.Run(command, func(t *testing.T) {
-			onBothEngines(t, Setup{Servers: 2, Arbiter: true, SemiSync: Asynchronous, Failover: true}, func(c *Cluster) {
-				db1, db2 := c.Node("db1"), c.Node("db2")
-				if command == "scan" { // it stops the SQL thread only to repair a row
-					c.must(db2.changeLocally("UPDATE shop.t SET v = 0 WHERE id = 1"))
-				}
-				failed := db2.AtStep(step, func(*Step) { db1.PowerCycle(30 * time.Second) })
-				go func() { _, _ = db2.Resilver(command) }()
-				failed()
+// The only replica is promoted in the usual time, although a restart holds its threads.
+func TestFailoverPreemptsARestart(t *testing.T) {
+	onBothEngines(t, Setup{Servers: 2, Arbiter: true, SemiSync: Asynchronous, Failover: true}, func(c *Cluster) {
+		db1, db2 := c.Node("db1"), c.Node("db2")
+		failed := db2.AtStep("logs restart started", func(*Step) { db1.PowerCycle(30 * time.Second) })
+		go func() { _, _ = db2.Resilver("restart") }()
+		failed()
 
-				db2.AwaitWritable(12 * time.Second)
-				c.AwaitHealthy()
-			})
+		db2.AwaitWritable(12 * time.Second)
+		c.AwaitHealthy()
+	})
+}
+
+// A failover takes the usual time, although a row repair has stopped an SQL thread and waits for the dead primary.
+func TestFailoverPreemptsARowRepair(t *testing.T) {
+	onBothEngines(t, Setup{Servers: 3, SemiSync: Asynchronous, Failover: true}, func(c *Cluster) {
+		db1, db2, db3 := c.Node("db1"), c.Node("db2"), c.Node("db3")
+		c.must(db2.changeLocally("UPDATE shop.t SET v = 0 WHERE id = 1"))
+		failed := db2.AtStep("sends STOP", func(*Step) {
+			c.Sleep(time.Second) // db2 passes the position at which the primary's row was read, so it has to read it again
+			db1.PowerCycle(30 * time.Second)
 		})
-	}
+		preempted := db2.AtStep("logs pre-empting", func(*Step) {})
+		go func() { _, _ = db2.Resilver("scan") }()
+		failed()
+
+		db3.AwaitWritable(12 * time.Second)
+		preempted()
+		c.AwaitHealthy()
+	})
 }
 
 // An earlier release recorded in role.json that it had stopped the threads.
