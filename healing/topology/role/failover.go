@@ -188,6 +188,9 @@ func (r *Reconciler) FailOver(ctx context.Context, req model.SwitchoverRequest) 
 		if err != nil {
 			return result, err
 		}
+		if !req.DryRun && r.isOvertaken(ctx, plan) {
+			continue
+		}
 		result = plan.result()
 		failing := model.Failing(result.Guards)
 		notDeadYet := len(failing) > 0 && failing[0].ID == guardDead
@@ -221,6 +224,17 @@ func (r *Reconciler) FailOver(ctx context.Context, req model.SwitchoverRequest) 
 			return result, fmt.Errorf("%s %w, see `resilver status`: %w", plan.candidate, errCatchingUp, err)
 		}
 	}
+}
+
+// isOvertaken reports whether another sidecar has changed the primary record while the plan was made. The nodes' answers
+// may then be about the next primary, and say nothing about the failed one.
+func (r *Reconciler) isOvertaken(ctx context.Context, plan *failoverPlan) bool {
+	for _, status := range plan.witnesses() {
+		if status.Epoch > plan.record.Epoch {
+			return r.confirmRecord(ctx) == nil && r.record().Epoch != plan.record.Epoch
+		}
+	}
+	return false
 }
 
 // failoverDecided reports whether a failover has nothing left to decide, given the primary record before and after one
