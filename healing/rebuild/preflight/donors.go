@@ -202,7 +202,7 @@ func isReplicating(obs *state.Observation) bool {
 }
 
 // missingOnDonor returns the GTIDs that a donor must have but lacks: those that this node has executed, and the one at
-// which its applier has stopped. Only those count that the primary has; the others are errant, and no donor gets them.
+// which its applier has stopped. GTIDs that the primary lacks are left out, because no donor will ever receive them.
 func (c *factCollector) missingOnDonor(localExecuted, donorExecuted string) (string, error) {
 	executed, err := c.sharedWithPrimary(localExecuted)
 	if err != nil {
