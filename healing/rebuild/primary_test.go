@@ -36,6 +36,7 @@ func TestPrimaryChangeCancelsButAnUnreachablePrimaryDoesNot(t *testing.T) {
 			ctx, end := newRebuildWithLease(t, cluster).cancelOnPrimaryChange(t.Context())
 			defer end()
 			time.Sleep(time.Minute)
+			synctest.Wait() // a poll is due now, and must not see half of the change
 			c.change(cluster)
 			time.Sleep(5 * clusterPollInterval)
 			if cause := context.Cause(ctx); errors.Is(cause, errCancelled) != c.cancelled {
