@@ -97,7 +97,7 @@ func (m *CommitMonitor) checkProgress(ctx context.Context, obs *state.Observatio
 
 	m.checkedAt = now
 	if write := m.write.Load(); write == nil || write.finished() {
-		m.write.Store(startDiskWrite(m.Disk, m.Directories()))
+		m.write.Store(startDiskWrite(ctx, m.Disk, m.Directories()))
 	}
 	if obs.Reachable {
 		m.checkSessions(ctx, obs)

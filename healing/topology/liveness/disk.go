@@ -1,6 +1,8 @@
 package liveness
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -9,6 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/safefile"
 )
 
@@ -18,7 +21,7 @@ type Disk interface {
 	Device(dir string) (device uint64, ok bool)
 	// WriteAndSync returns once the directory's file system has completed or refused a synced write. It may block for
 	// ever.
-	WriteAndSync(dir string)
+	WriteAndSync(dir string) error
 	// SectorsWritten returns a value that changes whenever the device completes a write; empty if unknown.
 	SectorsWritten(device uint64) string
 }
@@ -38,14 +41,15 @@ type diskWrite struct {
 
 // startDiskWrite starts a test write in the background on each device that holds one of dirs, to find out whether a
 // disk hangs.
-func startDiskWrite(disk Disk, dirs []string) *diskWrite {
+func startDiskWrite(ctx context.Context, disk Disk, dirs []string) *diskWrite {
 	w := &diskWrite{disk: disk, progressAt: time.Now()}
-	go w.run(dirs)
+	go w.run(ctx, dirs)
 	return w
 }
 
-// run makes a synced test write on each device that holds one of dirs, and then sets w.done.
-func (w *diskWrite) run(dirs []string) {
+// run makes a synced test write on each device that holds one of dirs, and then sets w.done. A write that ends in an I/O
+// error has not completed, and is repeated: mysqld can outlive its disk. Full and read-only disks have their own conditions.
+func (w *diskWrite) run(ctx context.Context, dirs []string) {
 	tested := map[uint64]bool{}
 	for _, dir := range dirs {
 		w.begin(dir, 0) // looking up the device may hang too
@@ -55,7 +59,11 @@ func (w *diskWrite) run(dirs []string) {
 		}
 		tested[device] = true
 		w.begin(dir, device)
-		w.disk.WriteAndSync(dir)
+		for errors.Is(w.disk.WriteAndSync(dir), unix.EIO) {
+			if retry.Wait(ctx, time.Second) != nil {
+				return
+			}
+		}
 	}
 
 	w.mu.Lock()
@@ -101,29 +109,27 @@ func (w *diskWrite) lastProgress() (dir string, since time.Time) {
 // HostDisk implements [Disk] with the file systems of this host.
 type HostDisk struct{}
 
-// Device returns the number of the device that holds dir, or false if stat fails.
+// Device returns the number of the device that holds dir, or false if stat fails for another reason than the disk.
 func (HostDisk) Device(dir string) (device uint64, ok bool) {
 	var stat unix.Stat_t
 	err := unix.Stat(dir, &stat)
-	return stat.Dev, err == nil
+	return stat.Dev, err == nil || errors.Is(err, unix.EIO)
 }
 
 // WriteAndSync writes and syncs one byte in dir, and so blocks while the disk hangs. The file has no name, so nothing
 // is left in the directory. An fsync alone would not do, because it succeeds on a frozen file system.
-//
-// Errors are ignored: a disk that returns one does not hang, and full or read-only disks have their own conditions.
-func (HostDisk) WriteAndSync(dir string) {
+func (HostDisk) WriteAndSync(dir string) error {
 	file, err := os.OpenFile(dir, unix.O_TMPFILE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		// NFS does not support unnamed files. Statfs tests it instead, because that call goes to the NFS server.
-		_ = unix.Statfs(dir, new(unix.Statfs_t))
-		return
+		return errors.Join(err, unix.Statfs(dir, new(unix.Statfs_t)))
 	}
 	defer func() { _ = file.Close() }()
 
-	if _, err := file.Write([]byte{0}); err == nil {
-		_ = file.Sync()
+	if _, err := file.Write([]byte{0}); err != nil {
+		return err
 	}
+	return file.Sync()
 }
 
 // sectorsWrittenField is the index of that counter in a block device's stat file; see the kernel's block/stat.rst.

@@ -24,8 +24,9 @@ import (
 // fakeHost is a server and its disk.
 type fakeHost struct {
 	syncTime   time.Duration // of the monitor's write
-	diskWorks  bool          // the device completes other writes
-	committing bool          // the GTIDs advance
+	syncErr    error
+	diskWorks  bool // the device completes other writes
+	committing bool // the GTIDs advance
 	waiting    int
 	replica    bool
 	testDone   <-chan struct{}
@@ -33,11 +34,12 @@ type fakeHost struct {
 
 func (h *fakeHost) Device(string) (uint64, bool) { return 1, true }
 
-func (h *fakeHost) WriteAndSync(string) {
+func (h *fakeHost) WriteAndSync(string) error {
 	select {
 	case <-time.After(h.syncTime):
 	case <-h.testDone:
 	}
+	return h.syncErr
 }
 
 func (h *fakeHost) SectorsWritten(uint64) string { return changesIf(h.diskWorks) }
@@ -66,6 +68,9 @@ func TestCommitMonitorDetectsHungDisksAndStalledCommits(t *testing.T) {
 		"hung disk":                    {fakeHost{syncTime: forever, waiting: 9}, "[disk-hung commits-stalled]"},
 		"hung disk of an idle primary": {fakeHost{syncTime: forever}, "[disk-hung]"},
 		"hung disk of a replica":       {fakeHost{syncTime: forever, waiting: 1, replica: true}, "[disk-hung]"},
+		"I/O errors":                   {fakeHost{syncErr: syscall.EIO}, "[disk-hung]"},
+		"I/O errors beside commits":    {fakeHost{syncErr: syscall.EIO, committing: true}, "[]"},
+		"full disk":                    {fakeHost{syncErr: syscall.ENOSPC}, "[]"},
 		"hung disk that has come back": {fakeHost{syncTime: 55 * time.Second}, "[]"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -97,7 +102,7 @@ func TestCommitMonitorDetectsHungDisksAndStalledCommits(t *testing.T) {
 
 func TestHostDiskLeavesNoFile(t *testing.T) {
 	dir := t.TempDir()
-	HostDisk{}.WriteAndSync(dir)
+	_ = HostDisk{}.WriteAndSync(dir) // not every file system has unnamed files
 	if entries, err := os.ReadDir(dir); err != nil || len(entries) > 0 {
 		t.Errorf("the directory holds %v, %v", entries, err)
 	}
