@@ -45,8 +45,9 @@ var limitIncidents = []incident{
 		want:   outcome{downtime: degradeDowntime},
 	},
 	{
-		name:   "limit-failover-with-both-leases",
-		policy: slowClones,
+		name: "limit-failover-with-both-leases",
+		// A clone that has begun waits for its donor as long as the lease lasts.
+		policy: map[string]string{"policy.broken_for": "2s", "donor.max_rate": "100K", "lease.ttl": "30s"},
 		event:  failOverWithBothLeases,
 		want:   outcome{newPrimary: true, downtime: failoverDowntime},
 	},
