@@ -210,6 +210,10 @@ model: ## like simulate, for managed semi-sync and the holds on the replication 
 undone: ## check that the simulation finds faults: undo past fixes, one at a time, and simulate for at most FOR=5m each
 	@.ci/undone $(CASES)
 
+.PHONY: coverage
+coverage: ## print the statement coverage of each package in FOR=5m of random schedules
+	@.ci/coverage
+
 .PHONY: scenarios
 scenarios: ## run the scripted scenarios of the simulation; CASES=Arbiter selects some
 	@CGO_ENABLED=0 .ci/gotest scenarios $(simulation) -run '$(CASES)' -skip '^TestSchedules$$' ./cmd/resilver-lab/simulation $(simulation_args)
