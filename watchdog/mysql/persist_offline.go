@@ -4,6 +4,9 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
+
+	"resilver/watchdog/sys/retry"
 )
 
 // offlineVariables make a server start read-only and offline. They include read_only because a persisted
@@ -114,9 +117,14 @@ func (s *Server) ResetPersistedWritable(ctx context.Context) ([]string, error) {
 // BringOnline undoes [Server.PersistOfflineMode], and lets clients connect again. It writes the saved values, the parameter
 // before, back to mysqld-auto.cnf. It turns offline_mode off, unless the parameter wasOffline is true. super_read_only
 // is on afterwards, whatever was persisted. If the server has been made writable, BringOnline leaves it writable and
-// returns an error. Nothing changes on MariaDB.
+// returns an error. Nothing changes on MariaDB. An interrupted attempt is repeated, because a failure keeps clients out
+// until an operator acts.
 func (s *Server) BringOnline(ctx context.Context, before Persisted, wasOffline bool) error {
-	return s.withSession(ctx, func(ss *session) error { return ss.version.bringOnline(ctx, ss, before, wasOffline) })
+	const patience, interval = 5 * time.Second, 500 * time.Millisecond
+	return retry.Until(ctx, patience, interval, func() (bool, error) {
+		err := s.withSession(ctx, func(ss *session) error { return ss.version.bringOnline(ctx, ss, before, wasOffline) })
+		return !IsInterrupted(err), err
+	})
 }
 
 // bringOnline undoes persistOffline by writing the saved values (before) back to mysqld-auto.cnf. It also turns
