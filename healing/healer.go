@@ -78,7 +78,7 @@ func validateOptions(opts *rebuild.Options) error {
 	switch {
 	case opts.Node == "", opts.StateDir == "", opts.Socket == "":
 		return errors.New("healer: node, state directory and socket are needed")
-	case opts.Leases == nil, opts.Peers == nil, opts.Cluster == nil, opts.Threads == nil,
+	case opts.Leases == nil, opts.Peers == nil, opts.Cluster == nil, opts.Replication == nil,
 		opts.Server == nil, opts.Machine == nil, opts.LastSeenReader == nil, opts.Connect == nil,
 		opts.OwnAccountNames == nil, opts.Service == nil, opts.Tunnel == nil, opts.Backup == nil:
 		return errors.New("healer: a required dependency is missing")

@@ -98,6 +98,7 @@ func (l *Loop) assessmentInputs(obs state.Observation) state.Inputs {
 	}
 	inputs.RoleConditions = callOptional(l.opts.RoleConditions)
 	inputs.ThreadHolders = callOptional(l.opts.ThreadHolders)
+	inputs.LeftBehind = callOptional(l.opts.LeftBehind)
 	inputs.PrimaryLinkDown = callOptional(l.opts.PrimaryLinkDown)
 	inputs.FirstStart = callOptional(l.opts.FirstStart)
 

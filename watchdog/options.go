@@ -103,6 +103,8 @@ type LoopOptions struct {
 	DataConditions func() []state.Condition
 	// ThreadHolders returns for what purpose resilver has taken control of each replication thread, if it has.
 	ThreadHolders func() state.ThreadHolders
+	// LeftBehind reports whether a role change could not repoint this replica.
+	LeftBehind func() bool
 	// VirtualIP returns whether this host has the virtual IP.
 	VirtualIP func() state.VirtualIPReport
 	// CloneObstacle returns what in the datadir prevents clones of this node, if anything does. It must not block.

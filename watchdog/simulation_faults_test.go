@@ -181,7 +181,7 @@ func (n *simServer) repoint(source *simServer) {
 	n.startReplica()
 }
 
-// applyRemedy simulates package healing/topology/replication.
+// applyRemedy simulates package healing/node/replication.
 func (n *simServer) applyRemedy(r state.Remedy, primary string) {
 	s := n.sim
 	if n.isPrimary() || n.has(simStopped) || n.has(simDown) {

@@ -11,7 +11,7 @@ import (
 
 	"resilver/config/quote"
 	"resilver/config/secret"
-	"resilver/healing/node/threads"
+	"resilver/healing/node/replication"
 	"resilver/healing/rebuild/journal"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
@@ -36,8 +36,8 @@ type Passwords struct {
 
 // Options configure a [Reconciler].
 type Options struct {
-	Server  *mysql.Server
-	Threads *threads.Owner
+	Server      *mysql.Server
+	Replication *replication.Reconciler
 	// Source returns the server's replication source, including the stored password.
 	Source func(context.Context) (mysql.SourceConfig, error)
 	// TryLogin tests a login at the source; see [mysql.TryLogin].

@@ -8,7 +8,6 @@ import (
 	"slices"
 	"time"
 
-	"resilver/healing/node/threads"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
@@ -106,8 +105,7 @@ func (r *Reconciler) storeSourcePassword(ctx context.Context, config mysql.Sourc
 		return err
 	}
 
-	setPassword := func(ctx context.Context) error { return r.opts.Server.SetSourcePassword(ctx, config) }
-	if err := r.opts.Threads.StopAndRestart(ctx, threads.Password, setPassword); err != nil {
+	if err := r.opts.Replication.SetPassword(ctx, config); err != nil {
 		return err
 	}
 	r.opts.Logger.Info("updated the replica's source password to match the current cluster secret")

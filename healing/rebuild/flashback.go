@@ -154,7 +154,7 @@ func (r *Rebuild) beginFlashback(ctx context.Context) error {
 func (r *Rebuild) undoRows(ctx context.Context) error {
 	r.opts.Failpoint("rewind.ready")
 
-	r.opts.Threads.ForgetReplacedData()
+	r.opts.Replication.ForgetIntent()
 
 	maybeApplied := r.recovery != ""
 	retryable := func(err error) bool {
@@ -170,7 +170,7 @@ func (r *Rebuild) undoRows(ctx context.Context) error {
 			return errors.Join(r.opts.Server.SetReadOnly(ctx, false), errStartedWritable)
 		}
 
-		if err := r.opts.Server.ResetSource(ctx); err != nil {
+		if err := r.threads.RemoveSource(ctx); err != nil {
 			return err
 		}
 		finder, err := r.currentErrantFinder(ctx)
@@ -192,7 +192,7 @@ func (r *Rebuild) undoRows(ctx context.Context) error {
 	if err != nil {
 		if !maybeApplied || errors.Is(err, mysql.ErrUndoStateUnknown) {
 			if !r.journal.NoSource { // the next rebuild needs the replica's delay and filters
-				r.opts.Threads.KeepRemovedSettings(r.journal.Primary, r.journal.Source)
+				r.opts.Replication.KeepRemovedSettings(r.journal.Primary, r.journal.Source)
 			}
 			return outcomef(errCancelled, "%w", err) // the archive is still kept
 		}

@@ -7,7 +7,7 @@ import (
 
 	"resilver/config"
 	"resilver/healing/backup"
-	"resilver/healing/node/threads"
+	"resilver/healing/node/replication"
 	"resilver/healing/rebuild/preflight"
 	"resilver/healing/rows/scan"
 	"resilver/watchdog"
@@ -65,7 +65,7 @@ type Options struct {
 		ctx context.Context, rebuild, primary string, reachable bool, checkSpace func(int64) error,
 	) (*model.ExtraRows, error)
 	// Threads owns the replication threads of the live server.
-	Threads *threads.Owner
+	Replication *replication.Reconciler
 	// LeaveSemiSync, if set, takes the node out of managed semi-sync.
 	LeaveSemiSync model.LeaveSemiSync
 

@@ -16,9 +16,9 @@ import (
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/keystore"
 	"resilver/healing/node/mysqld"
+	"resilver/healing/node/replication"
 	"resilver/healing/node/service"
 	"resilver/healing/node/swap"
-	"resilver/healing/node/threads"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
 	"resilver/healing/rows/archive"
@@ -48,8 +48,8 @@ type Rebuild struct {
 	deadline      pausableDeadline          // of the current step
 	lastPartition atomic.Pointer[time.Time] // when the cluster was last unreachable; nil if never
 
-	rejoinSemiSync func()        // nil unless the node has left managed semi-sync
-	threads        *threads.Hold // control of the replication threads; nil until the rebuild changes the live server
+	rejoinSemiSync func()            // nil unless the node has left managed semi-sync
+	threads        *replication.Hold // control of the replication threads; nil until the rebuild changes the live server
 
 	staging datadir.StagingArea
 	jobState

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"resilver/healing/node/threads"
+	"resilver/healing/node/replication"
 	"resilver/healing/rebuild/journal"
 	"resilver/healing/rebuild/preflight"
 	"resilver/watchdog/state"
@@ -97,7 +97,7 @@ func (r *Rebuild) recoverJob() error {
 		return r.recoverUpload()
 	case r.recovery == journal.DropCopy:
 		if r.journal.At(state.StepRepair) {
-			r.threads = r.opts.Threads.Adopt(threads.Repair, threads.Both)
+			r.threads = r.opts.Replication.Adopt(replication.Repair, replication.Both)
 			r.restartApplier(r.processCtx)
 		}
 		return interrupted

@@ -100,7 +100,7 @@ func (r *Rebuild) startRolledBack(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		return r.opts.Server.StartReplica(ctx)
+		return r.threads.Start(ctx)
 	})
 	if err != nil {
 		return err

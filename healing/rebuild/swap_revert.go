@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"resilver/healing/node/datadir"
+	"resilver/healing/node/replication"
 	"resilver/healing/node/service"
 	"resilver/healing/rebuild/journal"
 	"resilver/watchdog/state"
@@ -152,6 +153,10 @@ func (r *Rebuild) restoreOldServer(ctx context.Context, swapBegun bool) error {
 		return err
 	}
 	r.restoreReadOnly(ctx)
+	if err := r.threads.Keep(replication.Set{Receiver: r.journal.PreviousAccess.ReceiverRunning}); err != nil {
+		return err
+	}
+	r.resumeThreads()
 	return nil
 }
 

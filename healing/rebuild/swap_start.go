@@ -45,7 +45,7 @@ func (r *Rebuild) journaledSwap() *swap.Swap {
 // the datadir swap is reverted. If the service manager is unreachable, start waits for it, because a revert would need
 // it too.
 func (r *Rebuild) start(ctx context.Context) error {
-	r.opts.Threads.ForgetReplacedData()
+	r.opts.Replication.ForgetIntent()
 
 	unmarkErr := datadir.UnmarkNoStart(r.journal.Live.Path)
 	unlockErr := r.locks.ReleaseIn(r.journal.Swap().DataHomeDir())
@@ -214,7 +214,7 @@ func (r *Rebuild) startReplication(ctx context.Context, primary *model.PeerState
 	if err := r.opts.Server.InjectEmptyTransactions(ctx, primary.SkippableGTIDs()); err != nil {
 		return err
 	}
-	if err := r.opts.Server.Attach(ctx, source); err != nil {
+	if err := r.threads.Attach(ctx, source); err != nil {
 		return err
 	}
 

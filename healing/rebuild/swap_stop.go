@@ -209,6 +209,9 @@ func (r *Rebuild) takeOffline(ctx context.Context) error {
 	if err := r.opts.HoldReadOnlyStart(mysqld.ForRebuild); err != nil {
 		return err
 	}
+	if err := r.threads.StopReceiverForSwap(ctx); err != nil { // the journal says whether it ran
+		return err
+	}
 	r.writeBlock, err = r.opts.Server.TakeOffline(ctx, access)
 	return err
 }

@@ -387,7 +387,7 @@ func (r *Rebuild) pollSourceConnection(ctx context.Context, conn *sourceConnecti
 	case conn.primaryUnavailable || restartDue && state.Disconnected(obs):
 		conn.recordRestart()
 		r.log.Info("restarting the I/O thread")
-		if err := r.threads.Do(ctx, r.opts.Server.Reconnect); err != nil {
+		if err := r.threads.Reconnect(ctx); err != nil {
 			r.log.Warn("cannot restart the I/O thread", "error", err)
 		}
 	case restartDue && restartMayHelp(obs):

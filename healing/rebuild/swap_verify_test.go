@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"resilver/healing/node/mysqld"
-	"resilver/healing/node/threads"
-	"resilver/healing/node/threads/threadstest"
+	"resilver/healing/node/replication"
+	"resilver/healing/node/replication/replicationtest"
 	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
@@ -71,13 +71,21 @@ func TestVerifyStallsOnlyWithoutProgress(t *testing.T) {
 }
 
 // holdThreadsOf gives the rebuild the hold that its stop step takes.
-func holdThreadsOf(t *testing.T, r *Rebuild, server threads.Server) {
+func holdThreadsOf(t *testing.T, r *Rebuild, server replication.Server) {
 	t.Helper()
-	r.opts.Threads = threadstest.Owner(server, t.TempDir())
+	r.opts.Replication = replicationtest.Reconciler(server, t.TempDir())
 	if err := r.holdThreads(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 }
+
+// reconnecting is a server whose receiver the reconciler can restart.
+type reconnecting struct {
+	replicationtest.Unused
+	reconnect func(context.Context) error
+}
+
+func (s reconnecting) Reconnect(ctx context.Context) error { return s.reconnect(ctx) }
 
 // slowLoginServer is a new server whose receiver needs loginTime to log in to its source.
 type slowLoginServer struct {
@@ -109,7 +117,7 @@ func TestReceiverGetsTimeToLogIn(t *testing.T) {
 		r := newRebuildWithLease(t, cluster)
 		s := &slowLoginServer{loginTime: 25 * time.Second, connectedAt: time.Now()}
 		r.opts.Server = s
-		holdThreadsOf(t, r, threadstest.Unused{})
+		holdThreadsOf(t, r, reconnecting{reconnect: s.Reconnect})
 		conn := newSourceConnection(false)
 		for range 120 {
 			time.Sleep(time.Second)
@@ -160,8 +168,9 @@ func (s *slowReconnectServer) Observe(context.Context) state.Observation {
 func TestSlowReconnectIsNotAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRebuildWithLease(t, &fakeCluster{primaryTransactions: 1000})
-		r.opts.VerifyStall, r.opts.Server = 10*time.Second, &slowReconnectServer{reconnectTime: 12 * time.Second}
-		holdThreadsOf(t, r, threadstest.Unused{})
+		s := &slowReconnectServer{reconnectTime: 12 * time.Second}
+		r.opts.VerifyStall, r.opts.Server = 10*time.Second, s
+		holdThreadsOf(t, r, reconnecting{reconnect: s.Reconnect})
 		r.lastPartition.Store(new(time.Now()))
 		if err := r.awaitReplication(t.Context()); err != nil {
 			t.Error(err)
@@ -246,8 +255,20 @@ func TestVerifyNeedsReplicaPastTheFault(t *testing.T) {
 // failingApplier is a new server whose SQL thread has stopped on an error, and runs once it is started again.
 type failingApplier struct {
 	scriptedServer
-	threadstest.Unused
 	starts int
+}
+
+// failingThreads is that server as the reconciler sees it.
+type failingThreads struct {
+	replicationtest.Unused
+	server *failingApplier
+}
+
+func (s failingThreads) Observe(ctx context.Context) state.Observation { return s.server.Observe(ctx) }
+
+func (s failingThreads) StartApplier(context.Context) error {
+	s.server.starts++
+	return nil
 }
 
 func (s *failingApplier) Observe(ctx context.Context) state.Observation {
@@ -259,13 +280,6 @@ func (s *failingApplier) Observe(ctx context.Context) state.Observation {
 	return healthy
 }
 
-func (s *failingApplier) Reconnect(context.Context) error { return nil }
-
-func (s *failingApplier) StartApplier(context.Context) error {
-	s.starts++
-	return nil
-}
-
 // A good clone must not be rolled back because the disk was full for a moment. Errors in the data are not retried.
 func TestVerifyRestartsTheSQLThreadAfterATemporaryError(t *testing.T) {
 	for errno, wantStarts := range map[int]int{13121: 1, 1205: 1, 1032: 0, 1062: 0} {
@@ -273,7 +287,7 @@ func TestVerifyRestartsTheSQLThreadAfterATemporaryError(t *testing.T) {
 			r := newRebuildWithLease(t, &fakeCluster{primaryTransactions: 10})
 			server := &failingApplier{scriptedServer: scriptedServer{stateAt: func(time.Duration) (int, int) { return 10, errno }}}
 			r.opts.Server, r.opts.VerifyStall, r.journal.Executed = server, time.Minute, "0-1-10"
-			holdThreadsOf(t, r, server)
+			holdThreadsOf(t, r, failingThreads{server: server})
 
 			err := r.awaitReplication(t.Context())
 

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"resilver/healing/node/threads"
+	"resilver/healing/node/replication"
 	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/stall"
 )
@@ -19,8 +19,8 @@ func (r *Rebuild) holdThreads(ctx context.Context) error {
 		return nil
 	}
 
-	err := threads.RetryWhileHeld(ctx, func() (err error) {
-		r.threads, err = r.opts.Threads.Seize(ctx, threads.Rebuild)
+	err := replication.RetryWhileHeld(ctx, func() (err error) {
+		r.threads, err = r.opts.Replication.Seize(ctx, replication.Rebuild)
 		return err
 	})
 	if err != nil {
@@ -39,7 +39,7 @@ func (r *Rebuild) quiesceApplier(ctx context.Context) error {
 	watchCtx, stopWatching := context.WithCancel(ctx)
 	var watcher sync.WaitGroup
 	watcher.Go(func() { r.reportApplierWork(watchCtx) })
-	err := r.opts.Server.QuiesceApplier(ctx, r.threads.WillInterruptApplier)
+	err := r.threads.QuiesceApplier(ctx)
 	stopWatching()
 	watcher.Wait()
 
@@ -74,12 +74,12 @@ func (r *Rebuild) reportApplierWork(ctx context.Context) {
 // failover can still take over the I/O thread. The replica also stays in semi-sync replication. It returns an error
 // that cancels the rebuild if it cannot take control, or if the replica is in the middle of leaving semi-sync.
 func (r *Rebuild) holdThreadsForRepair(ctx context.Context) error {
-	err := threads.RetryWhileHeld(ctx, func() (err error) {
-		r.threads, err = r.opts.Threads.Take(threads.Repair)
+	err := replication.RetryWhileHeld(ctx, func() (err error) {
+		r.threads, err = r.opts.Replication.Take(replication.Repair)
 		return err
 	})
 	if err == nil {
-		err = r.opts.Threads.CheckNotLeavingSemiSync(ctx)
+		err = r.opts.Replication.CheckNotLeavingSemiSync(ctx)
 	}
 	if err != nil {
 		return outcomef(errCancelled, "%w", err)
@@ -96,7 +96,7 @@ func (r *Rebuild) releaseThreads() {
 }
 
 // resumeThreads starts the replication threads that the rebuild has stopped, if it has control of them. If that fails,
-// their owner keeps trying once they are released.
+// the reconciler keeps trying.
 func (r *Rebuild) resumeThreads() {
 	if r.threads != nil {
 		_ = r.threads.Resume(r.processCtx)
@@ -104,10 +104,10 @@ func (r *Rebuild) resumeThreads() {
 }
 
 // startThreads starts the I/O and SQL threads, even if they have stopped on an error. Resume starts only threads that
-// are recorded as stopped by this rebuild, so WillStop first records both. The I/O thread stays stopped if a failover
+// are recorded as stopped by this rebuild, so Keep first records both. The I/O thread stays stopped if a failover
 // has taken control of it.
 func (r *Rebuild) startThreads(ctx context.Context) error {
-	if err := r.threads.WillStop(threads.Both); err != nil {
+	if err := r.threads.Keep(replication.Both); err != nil {
 		return err
 	}
 	return r.threads.Resume(ctx)

@@ -153,7 +153,7 @@ func (r *Rebuild) requireSourceLogin(ctx context.Context) error {
 	source.Password = r.password
 	err := r.opts.Server.TryLogin(ctx, source)
 	if errors.Is(err, mysql.ErrLoginUntested) && r.journal.SamePassword && !r.journal.Rejoin {
-		if err = r.threads.Do(ctx, r.opts.Server.Reconnect); err == nil {
+		if err = r.threads.Reconnect(ctx); err == nil {
 			err = mysql.WaitForReceiverLogin(ctx, r.opts.Server.Observe)
 		}
 	}

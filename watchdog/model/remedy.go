@@ -9,7 +9,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// Remediator applies the remedies that need no clone. Package healing/topology/replication implements it.
+// Remediator applies the remedies that need no clone. Package healing/node/replication implements it.
 type Remediator interface {
 	// ApplyRemedy tries the remedy that is due in state s of the local node, which replicates from the node source.
 	// It returns [ErrCausePersists], without trying, if the fault's cause is still present.

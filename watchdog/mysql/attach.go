@@ -227,11 +227,3 @@ func (d mySQL) changeSourceSQL(source SourceConfig) (string, []any, error) {
 	text := "CHANGE REPLICATION SOURCE TO " + strings.Join(opts.assignments, ", ") + " FOR CHANNEL ?"
 	return text, append(opts.args, source.Channel), nil
 }
-
-// StartExternalReplication starts all configured replication channels, even if the server is writable. It is for a
-// primary that replicates from a source outside the cluster.
-func (s *Server) StartExternalReplication(ctx context.Context) error {
-	return s.withSession(ctx, func(ss *session) error {
-		return ss.exec(ctx, slowTimeout, "start replica", ss.version.syntax().startReplica)
-	})
-}

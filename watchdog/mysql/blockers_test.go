@@ -140,7 +140,7 @@ func TestTakeOfflineGivesUpBeforeRequestingTheLock(t *testing.T) {
 		t.Fatal(err)
 	}
 	began := time.Now()
-	c, err := n.server.TakeOffline(t.Context(), before)
+	c, err := n.server.takeOfflineForSwap(t.Context(), before)
 	if err == nil {
 		_ = c.Undo(t.Context())
 	}

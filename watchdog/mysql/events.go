@@ -72,6 +72,8 @@ func (d mySQL) disableOnReplicaClause() string {
 // replicated event.
 func (mariaDB) disableOnReplicaClause() string { return "DISABLE ON SLAVE" }
 
+const alterEventPrefix = "ALTER DEFINER = "
+
 // alterEvent changes the status of an event, given as a row of listEvents, and keeps its other attributes. The session
 // must not be reused afterwards.
 //
@@ -96,7 +98,7 @@ func (ss *session) alterEvent(ctx context.Context, event *row, status string, ke
 			return err
 		}
 	}
-	alter := "ALTER DEFINER = " + account + " EVENT " + name + " " + status
+	alter := alterEventPrefix + account + " EVENT " + name + " " + status
 	charset := event.text("charset")
 	converted, err := ss.queryRow(ctx, what, "SELECT CAST(CONVERT(? USING "+charset+") AS BINARY) AS text", alter)
 	if err != nil {
@@ -213,13 +215,6 @@ func (s *Server) SetEventsEnabled(ctx context.Context, events []state.Event, ena
 	if len(events) == 0 {
 		return nil
 	}
-	if earlier := s.eventChange.Load(); earlier != nil { // it may still take effect, and would then undo this change
-		select {
-		case <-earlier.ended:
-		default:
-			return fmt.Errorf("alter events: %w: an earlier ALTER EVENT is still running", ErrStatementTimeout)
-		}
-	}
 
 	ss, err := s.session(ctx)
 	if err != nil {
@@ -229,6 +224,9 @@ func (s *Server) SetEventsEnabled(ctx context.Context, events []state.Event, ena
 		return err
 	}
 	defer ss.disconnect() // alterEvent changes the session's settings
+	if err := ss.requireNoEventChange(ctx); err != nil {
+		return err
+	}
 
 	status := "ENABLE"
 	if !enable {
@@ -241,8 +239,18 @@ func (s *Server) SetEventsEnabled(ctx context.Context, events []state.Event, ena
 			err = errors.Join(err, ss.alterEvent(ctx, event, status, false), event.err())
 		}
 	}
-	if ss.abandoned {
-		s.eventChange.Store(ss)
+	return err
+}
+
+// requireNoEventChange fails while one of resilver's own ALTER EVENT statements is still running, which may then undo a
+// later one. It can outlast a KILL and the sidecar that sent it, for example on a full disk.
+func (ss *session) requireNoEventChange(ctx context.Context) error {
+	sessions, err := ss.processList(ctx)
+	altersEvent := func(p processInfo) bool {
+		return p.user == ss.server.opts.User && strings.HasPrefix(p.query, alterEventPrefix)
+	}
+	if slices.ContainsFunc(sessions, altersEvent) {
+		return fmt.Errorf("alter events: %w: an earlier ALTER EVENT is still running", ErrStatementTimeout)
 	}
 	return err
 }

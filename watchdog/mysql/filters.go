@@ -6,14 +6,25 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"resilver/config/quote"
+	"resilver/watchdog/state"
 )
 
 // Filter is one replication filter, in the form in which the server prints it.
 type Filter struct {
 	Name string `json:"name"` // such as REPLICATE_DO_DB
 	Rule string `json:"rule"`
+}
+
+// DelayAndFilters returns those two settings as the server would report them.
+func (c SourceConfig) DelayAndFilters() *state.SourceStatus {
+	var rules []string
+	for _, filter := range c.Filters {
+		rules = append(rules, filter.Name+"="+filter.Rule)
+	}
+	return &state.SourceStatus{Delay: time.Duration(c.Delay) * time.Second, Filters: strings.Join(rules, "; ")}
 }
 
 // readFilters returns the filters that were set with CHANGE REPLICATION FILTER. It leaves out those with an empty rule.

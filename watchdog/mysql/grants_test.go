@@ -58,12 +58,12 @@ var firstOperations = []operation{
 	}},
 }
 
-func takeOfflineNow(ctx context.Context, s *Server) (*OfflineLock, error) {
+func takeOfflineNow(ctx context.Context, s *Server) (*swapLock, error) {
 	before, err := s.AccessState(ctx)
 	if err != nil {
 		return nil, err
 	}
-	c, err := s.TakeOffline(ctx, before)
+	c, err := s.takeOfflineForSwap(ctx, before)
 	if errors.Is(err, ErrDown) { // offline_mode has disconnected the account that set it
 		err = fmt.Errorf("%w: %w", ErrDenied, err)
 	}

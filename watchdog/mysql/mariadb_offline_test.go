@@ -82,7 +82,7 @@ func TestMariaDBBlockedTakeOfflineIsUndone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := s.TakeOffline(t.Context(), before)
+	c, err := s.takeOfflineForSwap(t.Context(), before)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -139,7 +139,7 @@ func checkReadOnlyOriginSurvivesOffline(t *testing.T, n *node) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c, err := n.server.TakeOffline(ctx, before)
+	c, err := n.server.takeOfflineForSwap(ctx, before)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// AccessState holds the settings that [Server.TakeOffline] changes and [Server.RestoreAccess] restores.
+// AccessState holds the settings that [Server.TakeOffline] changes and [Server.RestoreAccess] restores, and the state of
+// the I/O thread.
 type AccessState struct {
 	ReadOnly        bool `json:"read_only"`
 	SuperReadOnly   bool `json:"super_read_only"`
@@ -32,7 +33,7 @@ func (ss *session) accessState(ctx context.Context) (AccessState, error) {
 		return AccessState{}, err
 	}
 	for _, r := range rows {
-		// "Connecting" counts as running: the thread was started, so RestoreAccess must start it again.
+		// "Connecting" counts as running: the thread was started, so it must be started again.
 		access.ReceiverRunning = access.ReceiverRunning || r.text("Replica_IO_Running") != "No"
 	}
 	return access, rows.err()
@@ -106,8 +107,7 @@ func (l *OfflineLock) Release() { l.session.disconnect() }
 // RestoreAccess undoes the steps of [Server.TakeOffline] in reverse order. The parameter before holds the settings that
 // the server had until then. A failed step does not stop the later ones.
 //
-// RestoreAccess only lifts restrictions such as offline_mode, and never turns one on. It does not start the I/O thread
-// of a server that has been promoted.
+// RestoreAccess only lifts restrictions such as offline_mode, and never turns one on. It starts no thread.
 func (s *Server) RestoreAccess(ctx context.Context, before AccessState) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*changeTimeout)
 	defer cancel()
@@ -122,17 +122,7 @@ func (s *Server) RestoreAccess(ctx context.Context, before AccessState) error {
 	for _, stmt := range statements {
 		errs = append(errs, s.retryOnTimeout(ctx, func(ss *session) error { return ss.run(ctx, changeTimeout, stmt) }))
 	}
-	if err != nil || !before.ReceiverRunning {
-		return errors.Join(errs...)
-	}
-
-	promoted, err := s.wasPromoted(ctx)
-	if err == nil && !promoted {
-		err = s.retryOnTimeout(ctx, func(ss *session) error {
-			return ss.exec(ctx, changeTimeout, "start the I/O thread", ss.version.syntax().startReceiver)
-		})
-	}
-	return errors.Join(append(errs, err)...)
+	return errors.Join(errs...)
 }
 
 // restoreAccessStatements returns the statements that turn off offline_mode, super_read_only and read_only. A variable
@@ -149,18 +139,6 @@ func (mySQL) restoreAccessStatements(before AccessState) []statement {
 		statements = append(statements, statement{what: "restore read_only", text: "SET GLOBAL read_only = OFF"})
 	}
 	return statements
-}
-
-// wasPromoted reports whether the server is writable or has no replication source.
-func (s *Server) wasPromoted(ctx context.Context) (bool, error) {
-	return inSession(ctx, s, func(ss *session) (bool, error) {
-		now, err := ss.accessState(ctx)
-		if err != nil {
-			return false, err
-		}
-		rows, err := ss.replicaStatus(ctx)
-		return !now.ReadOnly || len(rows) == 0, err
-	})
 }
 
 // retryOnTimeout calls the callback action in a session, and calls it again after each statement timeout, until ctx

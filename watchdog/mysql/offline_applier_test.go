@@ -128,7 +128,7 @@ func (p *pair) awaitApplierIn(t *testing.T, condition string) {
 	})
 }
 
-func (p *pair) takeBusyReplicaOffline(t *testing.T) (*OfflineLock, time.Duration) {
+func (p *pair) takeBusyReplicaOffline(t *testing.T) (*swapLock, time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -141,7 +141,7 @@ func (p *pair) takeBusyReplicaOffline(t *testing.T) (*OfflineLock, time.Duration
 	return lock, time.Since(started)
 }
 
-func (p *pair) returnToService(t *testing.T, lock *OfflineLock) {
+func (p *pair) returnToService(t *testing.T, lock *swapLock) {
 	t.Helper()
 	if err := lock.Undo(t.Context()); err != nil {
 		t.Fatal(err)

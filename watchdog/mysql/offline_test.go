@@ -97,7 +97,7 @@ func (p *pair) testPromotionBeforeOffline(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.replica.mustExec(t, "SET GLOBAL read_only=OFF")
-	if _, err := s.TakeOffline(ctx, before); err == nil {
+	if _, err := s.takeOfflineForSwap(ctx, before); err == nil {
 		t.Error("it was closed")
 	}
 	if err := s.BringOnline(ctx, Persisted{}, false); err == nil {
@@ -108,13 +108,13 @@ func (p *pair) testPromotionBeforeOffline(t *testing.T) {
 	}
 }
 
-func (p *pair) takeReplicaOffline(t *testing.T) (AccessState, *OfflineLock) {
+func (p *pair) takeReplicaOffline(t *testing.T) (AccessState, *swapLock) {
 	t.Helper()
 	before, err := p.replica.server.AccessState(t.Context())
 	if err != nil || !before.ReadOnly || !before.SuperReadOnly && !p.replica.isMariaDB || before.OfflineMode || !before.ReceiverRunning {
 		t.Fatalf("%+v, %v", before, err)
 	}
-	c, err := p.replica.server.TakeOffline(t.Context(), before)
+	c, err := p.replica.server.takeOfflineForSwap(t.Context(), before)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -186,7 +186,7 @@ func (p *pair) checkTakeOfflineTimesOut(t *testing.T, conn *sql.Conn, before Acc
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 	defer cancel()
 	start := time.Now()
-	if c, err := s.TakeOffline(ctx, before); !errors.Is(err, ErrStatementTimeout) {
+	if c, err := s.takeOfflineForSwap(ctx, before); !errors.Is(err, ErrStatementTimeout) {
 		if err == nil {
 			_ = c.Undo(t.Context())
 		}
@@ -228,4 +228,30 @@ func TestTakeOfflineTimesOutOnFrozenServer(t *testing.T) {
 		t.Errorf("%+v, wanted %+v, %v", after, before, err)
 	}
 	waitHealthy(t)
+}
+
+// swapLock is an OfflineLock with what a swap does to the I/O thread.
+type swapLock struct{ *OfflineLock }
+
+func (s *Server) takeOfflineForSwap(ctx context.Context, before AccessState) (*swapLock, error) {
+	if err := s.StopReceiver(ctx); err != nil {
+		return nil, err
+	}
+	lock, err := s.TakeOffline(ctx, before)
+	if err != nil {
+		return nil, errors.Join(err, s.resumeAfterSwap(context.WithoutCancel(ctx), before))
+	}
+	return &swapLock{lock}, nil
+}
+
+func (l *swapLock) Undo(ctx context.Context) error {
+	return errors.Join(l.OfflineLock.Undo(ctx), l.server.resumeAfterSwap(ctx, l.before))
+}
+
+func (s *Server) resumeAfterSwap(ctx context.Context, before AccessState) error {
+	now, err := s.AccessState(ctx)
+	if err != nil || !now.ReadOnly || !before.ReceiverRunning {
+		return err
+	}
+	return s.Reconnect(ctx)
 }

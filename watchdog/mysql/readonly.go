@@ -329,9 +329,9 @@ func (ss *session) isWaitingForLock(ctx context.Context, id uint64) (bool, error
 	return ss.anySessionMatches(ctx, []uint64{id}, processInfo.waitsForLock)
 }
 
-// TakeOffline stops the I/O thread, sets the server read-only and offline, and blocks all commits; see
-// [OfflineLock]. before must hold the server's earlier settings. If a statement fails or times out, TakeOffline
-// restores them, and returns an error that names the statement. Call [Server.QuiesceApplier] first.
+// TakeOffline sets the server read-only and offline, and blocks all commits; see [OfflineLock]. before must hold the
+// server's earlier settings. If a statement fails or times out, TakeOffline restores them, and returns an error that
+// names the statement. Call [Server.QuiesceApplier] and stop the I/O thread first.
 func (s *Server) TakeOffline(ctx context.Context, before AccessState) (*OfflineLock, error) {
 	// The locking session needs the account's current privileges: offline_mode disconnects sessions that began
 	// before CONNECTION_ADMIN was granted.
@@ -349,13 +349,10 @@ func (s *Server) TakeOffline(ctx context.Context, before AccessState) (*OfflineL
 	return lock, nil
 }
 
-// acquire stops the I/O thread, sets the server offline and takes the lock, in that order.
+// acquire sets the server offline and takes the lock, in that order.
 func (l *OfflineLock) acquire(ctx context.Context) error {
 	engine := l.session.version
 	if err := l.session.exec(ctx, changeTimeout, "set timeouts for the locking session", "SET SESSION wait_timeout = 86400, lock_wait_timeout = 60"); err != nil {
-		return err
-	}
-	if err := l.session.stopReceiver(ctx, changeTimeout); err != nil {
 		return err
 	}
 	if err := engine.setOffline(ctx, l.session, l.before); err != nil {

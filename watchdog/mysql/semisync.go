@@ -149,27 +149,6 @@ func (ss *session) enableSemiSyncSource(ctx context.Context, inherited map[strin
 	return err
 }
 
-// EnableSemiSyncReplica configures a read-only server as a semi-sync replica. It turns the source side of semi-sync
-// off, because the applier would wait for acknowledgements. It turns the replica side on, which takes effect when the
-// I/O thread next starts. wasOff reports whether the replica side was off before.
-func (s *Server) EnableSemiSyncReplica(ctx context.Context) (wasOff bool, err error) {
-	return inSession(ctx, s, func(ss *session) (bool, error) {
-		variables, err := ss.readSemiSyncVariables(ctx)
-		if err != nil {
-			return false, err
-		}
-
-		// On a writable server, turning the source side off would send an OK to clients whose commits no replica has.
-		if err := ss.requireReadOnly(ctx); err != nil {
-			return false, err
-		}
-		if _, err := variables.set(ctx, ss, sourceSide+"enabled", "OFF"); err != nil {
-			return false, err
-		}
-		return variables.set(ctx, ss, replicaSide+"enabled", "ON")
-	})
-}
-
 // InitRplRole returns the init_rpl_role that MariaDB was started with, MASTER or SLAVE. It returns "" on MySQL.
 // The option is not a system variable in every release, but it shows in the status Rpl_status.
 func (s *Server) InitRplRole(ctx context.Context) (string, error) {

@@ -85,8 +85,6 @@ type shared struct {
 	// oldestLog is MariaDB's oldest usable binary log, while earlier ones in its index are missing; otherwise nil.
 	oldestLog atomic.Pointer[string]
 	plugins   atomic.Pointer[pluginList] // nil until first read
-	// eventChange is the last session that SetEventsEnabled has had to abandon, or nil.
-	eventChange atomic.Pointer[session]
 }
 
 // Open prepares a Server without connecting. Each method connects when it is called, and returns an error if it cannot.

@@ -20,8 +20,6 @@ type session struct {
 	// abandoned means that a statement has timed out, so the connection must not be used again. The goroutine that waits
 	// for that statement closes it.
 	abandoned bool
-	// ended is closed when the abandoned statement has ended.
-	ended chan struct{}
 	// denied means that a statement lacked a privilege. The connection is not reused, because the privilege may be
 	// granted at any time, but only new sessions would get it.
 	denied bool
@@ -222,7 +220,6 @@ func (ss *session) abandon(what string, done <-chan error, killWait time.Duratio
 	ss.server.hung.Add(1)
 
 	ended := make(chan struct{})
-	ss.ended = ended
 	go func() {
 		defer ss.server.inFlight.Done()
 		defer ss.server.hung.Add(-1)

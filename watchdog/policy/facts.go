@@ -14,7 +14,10 @@ import (
 // The comment of each [CheckResult] field describes its Problem.
 type Facts struct {
 	// Self is the local server's response or, if Down is set, its last known state.
-	Self       state.Observation
+	Self state.Observation
+	// RemovedSource has the delay and the filters of a source that resilver has removed and not configured again, or is nil.
+	RemovedSource *state.SourceStatus
+
 	Down       *DownServer
 	Primary    *model.PeerState // the primary's direct response
 	PrimaryErr string

@@ -60,7 +60,7 @@ func (e *evaluator) refuseUnreachableServer(ifDown string) {
 
 // checkNotDelayedOrFiltered requires that the replica is meant to have the primary's data. suffix is as for checkChannels.
 func (e *evaluator) checkNotDelayedOrFiltered(suffix string) {
-	if source := e.in.Facts.Self.Source(); source != nil {
+	if source := cmp.Or(e.in.Facts.Self.Source(), e.in.Facts.RemovedSource); source != nil {
 		e.require("not-delayed", source.Delay == 0, formatDuration(source.Delay)+suffix,
 			e.node()+" is a delayed replica (SOURCE_DELAY)")
 		e.require("same-filters", source.Filters == "", textOrNone(source.Filters)+suffix,

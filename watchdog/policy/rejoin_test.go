@@ -40,6 +40,12 @@ func TestRejoinTakesTheLeastInvasiveWay(t *testing.T) {
 		"no account":             {func(in *policy.Input) { in.Facts.Account = policy.CheckResult{Checked: true, Problem: "none"} }, state.RemedyRepoint, false, "source-account"},
 		"not known":              {func(in *policy.Input) { in.Facts.Errant = policy.CheckResult{Err: "no answer"} }, state.RemedyRepoint, false, "errant"},
 		"logs are gone":          {func(in *policy.Input) { in.Facts.Rejoin.Purged = some }, state.RemedyRebuild, false, ""},
+		"its removed source was delayed": {func(in *policy.Input) {
+			in.Facts.RemovedSource = &state.SourceStatus{Delay: time.Hour}
+		}, state.RemedyRepoint, false, ""},
+		"its removed source was delayed and filtered, and logs are gone": {func(in *policy.Input) {
+			in.Facts.Rejoin.Purged, in.Facts.RemovedSource = some, &state.SourceStatus{Delay: time.Hour, Filters: "REPLICATE_DO_DB=app"}
+		}, state.RemedyRebuild, false, "not-delayed same-filters"},
 		"it may have lost commits": {func(in *policy.Input) {
 			in.Facts.Rejoin.Crash = policy.CheckResult{Checked: true, Problem: "sync_binlog=0"}
 		}, state.RemedyRebuild, false, ""},

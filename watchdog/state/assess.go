@@ -19,6 +19,8 @@ type Inputs struct {
 	RoleConditions []Condition
 	// ThreadHolders explains stopped replication threads.
 	ThreadHolders ThreadHolders
+	// LeftBehind is set if a role change could not repoint this replica.
+	LeftBehind bool
 	// LeftOfflineBy is the id of a failed rebuild that left offline_mode on.
 	LeftOfflineBy string
 	// Empty is [NoData] or [WipedFirst] if an unreachable server has no data, and zero otherwise.

@@ -14,7 +14,7 @@ type stranded struct {
 
 // next returns s updated with the current gossip reports. s.source is set if this replica was left behind on a former
 // primary when the primary changed, and names that node. It is set while the former primary is read-only and has no
-// source. It is kept until the replica has another source or none, even if the former primary rejoins. That also works
+// source, or a role change could not repoint the replica. It is kept until the replica has another source or none, even if the former primary rejoins. That also works
 // while this node's mysqld is down, because the node's report keeps the last known source.
 func (s stranded) next(in *Inputs) stranded {
 	v := in.View
@@ -29,7 +29,7 @@ func (s stranded) next(in *Inputs) stranded {
 		return s
 	case v.Primary.Matches(source):
 		return stranded{}
-	case wasPrimary && v.PrimaryAvailable(in.MaxReportAge) && source.readOnlyWithoutSource(in.MaxReportAge):
+	case in.LeftBehind, wasPrimary && v.PrimaryAvailable(in.MaxReportAge) && source.readOnlyWithoutSource(in.MaxReportAge):
 		return stranded{source: source.Node}
 	case source.Node != s.source:
 		return stranded{}

@@ -21,9 +21,9 @@ import (
 	"resilver/config/secret"
 	"resilver/healing/accounts"
 	"resilver/healing/node/mysqld"
+	"resilver/healing/node/replication"
+	"resilver/healing/node/replication/replicationtest"
 	"resilver/healing/node/sandbox"
-	"resilver/healing/node/threads"
-	"resilver/healing/node/threads/threadstest"
 	"resilver/healing/rebuild/boot"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/sys/statedir"
@@ -50,7 +50,7 @@ type accountCluster struct {
 }
 
 type accountNode struct {
-	threads *threads.Owner
+	threads *replication.Reconciler
 	*lab.Node
 	passwordFile string
 	db           *mysql.Server
@@ -148,9 +148,9 @@ func (c *accountCluster) setUpNode(at *lab.Node) *accountNode {
 		Passwords: func() []secret.Secret { return n.reconciler.CandidatePasswords() }})
 	must(t, err)
 	t.Cleanup(func() { must(t, n.db.Disconnect()) })
-	n.threads = threadstest.Owner(n.db, state)
+	n.threads = replicationtest.Reconciler(mysqld.LiveServer{Server: n.db}, state)
 	n.reconciler, err = accounts.New(accounts.Options{
-		Threads: n.threads, TryLogin: mysql.TryLogin,
+		Replication: n.threads, TryLogin: mysql.TryLogin,
 		Server: n.db, Source: mysqld.LiveServer{Server: n.db}.SourceConfig, Files: &statedir.Dir{Path: state, Logger: log}, User: clustersecret.ReplicationUser, SidecarPasswordFile: n.passwordFile, Logger: log,
 		DesiredPasswords: c.desiredPasswords, IsPrimary: func() bool { return primary },
 		SecretHasQuorum: func(context.Context) bool { c.quorumChecks.Add(1); return c.secretHasQuorum.Load() },
@@ -377,7 +377,7 @@ func (c *accountCluster) awaitStoredPassword(n *accountNode) {
 
 func (c *accountCluster) testStoppedThreads() {
 	c.sql(c.nodes[1], "STOP REPLICA") // as by a sidecar that was killed in the middle of a change
-	must(c.t, c.nodes[1].threads.Adopt(threads.Password, threads.Both).Release(c.t.Context()))
+	must(c.t, c.nodes[1].threads.Adopt(replication.Password, replication.Both).Release(c.t.Context()))
 	c.awaitThreads(c.nodes[1], "Yes Yes 0")
 
 	c.sql(c.nodes[1], "STOP REPLICA SQL_THREAD")

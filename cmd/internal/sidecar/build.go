@@ -168,7 +168,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Leases:     s.raft,
 		Gatherer:   s.healer,
 		Healer:     &boundedHealer{Healer: s.healer},
-		Remediator: s.remediator,
+		Remediator: s.replication,
 		Enforcer:   enforcer,
 		Confirmer:  s.confirmer,
 		Logger:     s.opts.Logger,
@@ -179,9 +179,10 @@ func (s *Sidecar) buildLoop() (err error) {
 		SaveObservation:  s.recorder.RecordProbe,
 		OnObservation:    s.onObservation,
 
-		Busy:                func() bool { return s.threads.IsBrieflyStoppingThreads() || s.role.Busy() },
+		Busy:                func() bool { return s.replication.Busy() || s.role.Busy() },
 		DataConditions:      s.dataConditions,
-		ThreadHolders:       s.threads.Holders,
+		LeftBehind:          s.replication.IsLeftBehind,
+		ThreadHolders:       s.replication.Holders,
 		VirtualIP:           s.virtualIPReport,
 		CloneObstacle:       s.cloneObstacle,
 		RoleConditions:      s.roleConditions,
@@ -221,7 +222,7 @@ func (s *Sidecar) onObservation(obs state.Observation, nodeState state.State, de
 	s.metrics.setServesWrites(isWritablePrimary && !nodeState.CannotCommit())
 	if isWritablePrimary && !s.wasWritablePrimary {
 		// After a promotion, this node's errant transactions are part of the cluster's history.
-		if err := s.disk.clearErrant.Write(statedir.ShortTimeout, s.clearErrant); err != nil {
+		if err := s.disk.clearErrant.Write(statedir.ShortTimeout, s.preflight.ClearErrant); err != nil {
 			s.opts.Logger.Warn("cannot clear the record of errant transactions after promotion", "error", err)
 		}
 	}

@@ -18,7 +18,6 @@ import (
 	"resilver/healing/rebuild"
 	"resilver/healing/rebuild/preflight"
 	"resilver/healing/rows/scan"
-	"resilver/healing/topology/replication"
 	"resilver/watchdog"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
@@ -26,7 +25,7 @@ import (
 	"resilver/watchdog/state"
 )
 
-// buildHealer builds the healer, which runs rebuilds, and the remediator, which repairs replication without a clone.
+// buildHealer builds the healer, which runs rebuilds.
 func (s *Sidecar) buildHealer() error {
 	password, err := readSecretFile(s.cfg.MySQL.PasswordFile)
 	if err != nil {
@@ -46,9 +45,7 @@ func (s *Sidecar) buildHealer() error {
 	s.manualLoginCheck = func(ctx context.Context, self state.Observation, view state.View) func(*model.PeerState) model.LoginResult {
 		return s.healer.ManualLoginCheck()(ctx, self, view)
 	}
-	s.withCredentials = preflightOpts.WithPassword
-	s.clearErrant = preflightOpts.ClearErrant
-	s.remediator = s.newRemediator(&preflightOpts)
+	s.preflight = preflightOpts
 
 	s.healer, err = healing.New(s.rebuildOptions(preflightOpts, password))
 	return err
@@ -84,30 +81,8 @@ func (s *Sidecar) preflightOptions(methods []method.Method) preflight.Options {
 		Dataless:          s.datalessGTIDs,
 		NeverAcknowledged: s.wasNeverAcknowledged,
 		LastRestore:       func() *state.Restore { return s.raft.State().Restore },
-		RemovedSettings:   s.threads.RemovedSettings,
+		RemovedSettings:   s.replication.RemovedSettings,
 		DebianConfig:      s.opts.DebianConfig,
-	}
-}
-
-// newRemediator returns the component that restarts and repoints replication on the local server.
-func (s *Sidecar) newRemediator(preflightOpts *preflight.Options) *replication.Remediator {
-	return &replication.Remediator{
-		Server:          s.limitedServer(),
-		Peers:           s.replicationPeers(),
-		WithCredentials: preflightOpts.WithPassword,
-		Threads:         s.threads,
-		Logger:          s.opts.Logger,
-		Source: func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error) {
-			return preflightOpts.NextSource(ctx, s.server.Observe(ctx), primary, s.gossip.View())
-		},
-		AddHiddenErrant: preflightOpts.AddHiddenErrant,
-		LeaveSemiSync:   s.leaveSemiSync,
-		Promoting: func(node string) bool {
-			record := s.raft.Primary()
-			return record.Stage() == state.StagePromoting && record.Node == node || record.Stage() == state.StageLeaseExpiring
-		},
-		Primary:             func() string { return s.gossip.View().PrimaryElsewhere() },
-		RestoreClientAccess: preflightOpts.RestoreClientAccess,
 	}
 }
 
@@ -120,7 +95,7 @@ func (s *Sidecar) rebuildOptions(preflightOpts preflight.Options, password secre
 		ClusterName: cfg.Cluster.Name,
 		Leases:      s.raft,
 		Cluster:     s.gossip,
-		Threads:     s.threads,
+		Replication: s.replication,
 		Connect: func(socket string) (*mysql.Server, error) {
 			return mysql.Open(s.connectionOptions(socket, password, max(s.cfg.Probe.Timeout, minTemporaryServerTimeout)))
 		},
@@ -207,7 +182,7 @@ func (s *Sidecar) buildDonor() (err error) {
 		Disabled:    !cfg.Node.Donor,
 		CheckToken:  s.raft.Check,
 		Server:      s.donorServer,
-		Threads:     s.threads,
+		Replication: s.replication,
 		OnBytesSent: s.metrics.addBytesSent,
 		Tools:       tools,
 		Backups: map[tool.Name]donor.Settings{

@@ -38,7 +38,7 @@ func (s *Sidecar) buildLiveness() error {
 			if err != nil {
 				return source, err
 			}
-			return s.withCredentials(source), nil
+			return s.preflight.WithPassword(source), nil
 		},
 	}
 	return nil

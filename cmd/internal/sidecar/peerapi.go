@@ -131,7 +131,7 @@ func (s *Sidecar) handleReplicationAccount(ctx context.Context) (model.Replicati
 		tls = last.TLS
 	}
 
-	source = s.withCredentials(source)
+	source = s.preflight.WithPassword(source)
 	if source.Password.IsZero() && notReplica {
 		// The promotion of this server has erased its stored source credentials, so use those saved in state_dir.
 		saved, err := mysqld.SavedSourceAccount(s.cfg.StateDir)

@@ -5,65 +5,49 @@ import (
 	"sync"
 	"time"
 
-	"resilver/healing/node/threads"
-	"resilver/healing/topology/replication"
+	"resilver/healing/node/replication"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
 
-// buildThreads builds the component that decides which part of the sidecar may stop and start the replication threads.
-// That component records on disk which parts currently keep the threads stopped. The callbacks use components
-// that are built later.
-func (s *Sidecar) buildThreads() error {
-	s.threads = threads.New(threads.Options{
-		Server:  s.server,
-		Files:   s.files,
-		Primary: func() *state.PrimaryRecord { return s.raft.Primary() },
-		CheckRefetch: func(ctx context.Context) error {
-			return s.remediator.CheckRefetchSafe(ctx, state.SourceName(s.gossip.View(), s.cfg.Node.Name))
+// buildReplication builds the reconciler of the server's replication. The callbacks use components that are built later.
+func (s *Sidecar) buildReplication() error {
+	s.replication = replication.New(replication.Options{
+		Node:        s.cfg.Node.Name,
+		Server:      s.limitedServer(),
+		Files:       s.files,
+		Primary:     func() *state.PrimaryRecord { return s.raft.Primary() },
+		ReadBarrier: func(ctx context.Context) error { return s.raft.ReadBarrier(ctx) },
+		View:        func() state.View { return s.gossip.View() },
+		PeerState: func(ctx context.Context, node string) (model.PeerState, error) {
+			return s.replicationPeers().State(ctx, node)
 		},
-		CheckReleased: func(ctx context.Context) error { return s.role.CheckRelayLogReleased(ctx) },
-		Logger:        s.opts.Logger,
+		LastObservation: s.lastObservation,
+		TriggerProbe:    func() { s.loop.TriggerProbe() },
+		Standing:        s.standing,
+		Rejoiner:        &s.preflight,
+		LeaveSemiSync:   s.leaveSemiSync,
+		Failpoint:       s.opts.Failpoint,
+		Logger:          s.opts.Logger,
 	})
 	return nil
+}
+
+// standing returns what the role, a rebuild and the operator are doing with this node.
+func (s *Sidecar) standing(obs *state.Observation) replication.Standing {
+	rebuild := s.healer.Progress()
+	standing := s.role.Standing(obs)
+	standing.Rebuilding, standing.OutOfService = rebuild.ChangesServer(), rebuild.OutOfService()
+	standing.Paused = s.policy().ObserveOnly() || s.raft.State().PausedOn(s.cfg.Node.Name)
+	return standing
 }
 
 // mustLeaveServerAlone reports whether background tasks must not change the local server now. That is so during a
 // rebuild, unless it is only a drill (a test rebuild). It is also so while another part of the sidecar has briefly
 // stopped the replication threads.
 func (s *Sidecar) mustLeaveServerAlone() bool {
-	return s.threads.IsBrieflyStoppingThreads() || s.healer.Progress().ChangesServer()
-}
-
-// runReconnector restarts this replica's I/O thread whenever a restarted primary answers again, until ctx is cancelled.
-func (s *Sidecar) runReconnector(ctx context.Context) error {
-	r := &replication.Reconnector{
-		Remediator:      s.remediator,
-		LastObservation: s.lastObservation,
-		Primary:         s.primaryToReconnectTo,
-		Reconnect: func(ctx context.Context) error {
-			defer s.loop.TriggerProbe()
-			return s.threads.RestartReceiver(ctx, threads.Reconnect, nil)
-		},
-		Logger: s.opts.Logger,
-	}
-	return r.Run(ctx)
-}
-
-// primaryToReconnectTo returns the Raft record of the primary to which this replica's I/O thread may be reconnected. It
-// returns nil if there is no primary, if this node is the primary, or while the node is being healed. It also returns
-// nil in observe mode and during a pause, unless resilver manages semi-sync.
-func (s *Sidecar) primaryToReconnectTo() *state.PrimaryRecord {
-	cluster := s.raft.State()
-	record := cluster.Primary
-
-	// resilver keeps managing semi-sync during a pause. The primary's commits then wait for this replica, so it must
-	// reconnect anyway.
-	mustNotAct := (s.policy().ObserveOnly() || cluster.PausedOn(s.cfg.Node.Name)) && record.ManagedSemiSync() == nil
-	if s.mustLeaveServerAlone() || mustNotAct || record == nil || record.Node == s.cfg.Node.Name {
-		return nil
-	}
-	return record
+	return s.replication.Busy() || s.healer.Progress().ChangesServer()
 }
 
 const (

@@ -20,7 +20,7 @@ func (s *Sidecar) buildRestart() error {
 		Instance:     &s.instance,
 		Files:        s.files,
 		Leases:       s.raft,
-		Threads:      s.threads,
+		Replication:  s.replication,
 		Role:         s.role,
 		Config:       s.currentConfig,
 		View:         s.gossip.View,

@@ -9,8 +9,8 @@ import (
 
 	"resilver/config"
 	"resilver/healing/node/mysqld"
+	"resilver/healing/node/replication"
 	"resilver/healing/node/service"
-	"resilver/healing/node/threads"
 	"resilver/healing/rebuild/boot"
 	"resilver/healing/topology/external"
 	"resilver/healing/topology/role"
@@ -19,6 +19,7 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/statedir"
 )
 
@@ -51,8 +52,7 @@ func (s *Sidecar) buildRole() error {
 		Priority:           s.cfg.Node.Priority,
 		Server:             s.server,
 		ServiceManager:     &mysqld.BoundedInstance{Instance: &s.instance},
-		Threads:            s.threads,
-		Repointer:          s.remediator,
+		Replication:        s.replication,
 		Consensus:          s.raft,
 		Peers:              s.replicationPeers(),
 		View:               s.gossip.View,
@@ -110,8 +110,10 @@ func (s *Sidecar) buildRole() error {
 		Consensus:   s.raft,
 		View:        s.gossip.View,
 		ObserveOnly: func() bool { return s.policy().ObserveOnly() },
-		Exclusively: func(ctx context.Context, do func(context.Context) error) error {
-			return s.role.Exclusively(ctx, func(ctx context.Context) error { return s.threads.RunWithSeizedHold(ctx, threads.External, do) })
+		Exclusively: func(ctx context.Context, do func(external.Hold) error) error {
+			return s.role.Exclusively(ctx, func(ctx context.Context) error {
+				return s.replication.WithSeizedHold(ctx, replication.External, func(h *replication.Hold) error { return do(h) })
+			})
 		},
 		TriggerProbe: triggerProbe,
 		Logger:       s.opts.Logger,
@@ -169,12 +171,16 @@ func (s *Sidecar) newReadOnlyEnforcer() *role.ReadOnlyEnforcer {
 
 // openRoleState opens role.json, in which package role saves its state. Earlier releases did not write that file. If it
 // is missing, the state is derived from the last saved probe of mysqld. It is then saved at once, because the next
-// probe overwrites the saved one.
+// probe overwrites the saved one. What earlier releases kept there about replication is handed over.
 func (s *Sidecar) openRoleState() *statedir.File[role.PersistentState] {
 	file := statedir.Open[role.PersistentState](s.files, statedir.RoleFile)
 	if !file.Exists() {
 		last, _ := s.recorder.LastSeen() // the recorder has logged the error
 		file.Set(role.StateFromLastSeen(last.Observation, last.Role))
+	}
+	if legacy := file.Get().LegacyState; legacy != (replication.LegacyState{}) {
+		s.replication.Import(legacy)
+		file.Update(func(saved *role.PersistentState) { saved.LegacyState = replication.LegacyState{} })
 	}
 	return file
 }
@@ -290,11 +296,19 @@ func (d *daemon) Switchover(ctx context.Context, req model.SwitchoverRequest, by
 	return result, refusal
 }
 
-// SetWritable makes this node's server writable as the primary, for `resilver open`.
+// SetWritable makes this node's server writable as the primary, for `resilver open`. The health checks answer from the
+// last probe, so it waits for the next one: a load balancer then agrees with what the command has printed.
 func (d *daemon) SetWritable(ctx context.Context, req admin.SetWritableRequest, _ string) error {
 	err := d.role.SetWritable(ctx, req.NoMajority)
 	if refusal, ok := errors.AsType[*model.Refusal](err); ok {
 		return refusedError(refusal.Reason)
 	}
-	return err
+	if err != nil {
+		return err
+	}
+
+	_ = retry.Until(ctx, 2*d.cfg.Probe.Timeout, 10*time.Millisecond, func() (bool, error) { // the server is writable anyway
+		return new(d.loop.Serving()).WhyNotPrimary() == "", nil
+	})
+	return nil
 }

@@ -16,7 +16,7 @@ import (
 func (s *Sidecar) buildScan() (err error) {
 	s.backupStore.wake = make(chan struct{}, 1)
 	s.scanner, err = scan.New(scan.Options{
-		Threads:         s.threads,
+		Replication:     s.replication,
 		LeaveSemiSync:   s.leaveSemiSync,
 		Node:            s.cfg.Node.Name,
 		StateDir:        s.cfg.StateDir,

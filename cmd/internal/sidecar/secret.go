@@ -58,7 +58,7 @@ func (s *Sidecar) buildSecret() (err error) {
 
 	shared.accounts, err = accounts.New(accounts.Options{
 		Server:              s.server,
-		Threads:             s.threads,
+		Replication:         s.replication,
 		Source:              mysqld.LiveServer{Server: s.server}.SourceConfig,
 		TryLogin:            s.refusedLogins.TryLogin,
 		Files:               s.files,

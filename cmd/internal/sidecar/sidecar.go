@@ -41,8 +41,9 @@ import (
 	"resilver/healing"
 	"resilver/healing/clone/donor"
 	"resilver/healing/node/mysqld"
+	"resilver/healing/node/replication"
 	"resilver/healing/node/service"
-	"resilver/healing/node/threads"
+	"resilver/healing/rebuild/preflight"
 	"resilver/healing/rows/dataless"
 	"resilver/healing/rows/scan"
 	"resilver/healing/rows/schemadiff"
@@ -50,7 +51,6 @@ import (
 	"resilver/healing/topology/fence"
 	"resilver/healing/topology/historyloss"
 	"resilver/healing/topology/liveness"
-	"resilver/healing/topology/replication"
 	"resilver/healing/topology/restart"
 	"resilver/healing/topology/retention"
 	"resilver/healing/topology/role"
@@ -95,22 +95,20 @@ type Sidecar struct {
 	member
 
 	// The local mysqld.
-	server     *mysql.Server
-	service    service.Service
-	instance   mysqld.Instance
-	threads    *threads.Owner
-	recorder   *mysqld.Recorder
-	crashes    *mysqld.CrashDetector
-	contents   *contentsCache
-	exceptions *exceptionWatcher
-	disk       boundedDisk
+	server      *mysql.Server
+	service     service.Service
+	instance    mysqld.Instance
+	replication *replication.Reconciler
+	recorder    *mysqld.Recorder
+	crashes     *mysqld.CrashDetector
+	contents    *contentsCache
+	exceptions  *exceptionWatcher
+	disk        boundedDisk
 
 	// Credentials.
 	secret                     *sharedSecret // nil outside containers
 	initialReplicationPassword secret.Secret // read from mysql.replication.password_file at the start
-	// withCredentials adds the account of mysql.replication to a source that has no stored password.
-	withCredentials func(mysql.SourceConfig) mysql.SourceConfig
-	refusedLogins   mysqld.RefusedLogins
+	refusedLogins              mysqld.RefusedLogins
 	// manualLoginCheck returns a test of whether this node could replicate from a given peer.
 	manualLoginCheck func(context.Context, state.Observation, state.View) func(*model.PeerState) model.LoginResult
 
@@ -125,7 +123,7 @@ type Sidecar struct {
 	healGate          *healGate
 	healer            *healing.Healer
 	healerResumed     atomic.Bool // the healer has resumed what an earlier process left unfinished
-	remediator        *replication.Remediator
+	preflight         preflight.Options
 	peerRemediesCache ttlCache[[]model.Record]    // the other nodes' recovery actions
 	provisionBlocker  atomic.Pointer[model.Guard] // the safety check that refused the latest request to provision
 	donor             *donor.Donor
@@ -137,7 +135,6 @@ type Sidecar struct {
 	historyLoss     *historyloss.Detector
 	schemaChecker   *schemadiff.Checker
 	errantDetector  *schemadiff.ErrantDetector
-	clearErrant     func() error // deletes the record of this node's errant transactions
 	datalessTracker *dataless.Tracker
 	scanner         *scan.Scanner
 	retention       *retention.Monitor
@@ -207,7 +204,7 @@ func newSidecar(cfg *config.Config, opts Options) (*Sidecar, error) {
 		s.buildStateDir,
 		s.buildService,
 		s.buildServer,
-		s.buildThreads,
+		s.buildReplication,
 		s.buildSecret,
 		s.buildPeerPort,
 		s.buildRaft,
@@ -295,8 +292,6 @@ func (s *Sidecar) backgroundTasks() []func(context.Context) error {
 		s.newArchiver().Run,
 		s.healGate.run,
 		s.recorder.Run,
-		s.remediator.Run,
-		s.runReconnector,
 		s.role.Run,
 		s.roleHook.Run,
 		s.externalSource.Run,
@@ -314,7 +309,7 @@ func (s *Sidecar) backgroundTasks() []func(context.Context) error {
 		s.commitMonitor.Run,
 		s.primaryProbe.Run,
 		s.restarts.Run,
-		s.threads.Run,
+		s.replication.Run,
 		s.scanner.Run,
 		s.retention.Run,
 		s.events.Run,

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/healing/node/threads"
+	"resilver/healing/node/replication"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
 )
@@ -115,7 +115,7 @@ func primaryDiesDuringRowRepair(r *incidentRun) {
 	r.awaitCommits(true)
 	r.requirePrimary(r.db3)
 	r.requireApplier(r.db2, "No")
-	if self, err := r.db2.OwnStatus(r.ctx); err != nil || self.ThreadHolders.Applier != string(threads.Repair) {
+	if self, err := r.db2.OwnStatus(r.ctx); err != nil || self.ThreadHolders.Applier != string(replication.Repair) {
 		r.t.Errorf("the repair has lost its hold: %+v, %v", self, err)
 	}
 

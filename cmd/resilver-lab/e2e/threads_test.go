@@ -11,8 +11,9 @@ import (
 	"time"
 
 	"resilver/cmd/resilver-lab/lab"
-	"resilver/healing/node/threads"
-	"resilver/healing/node/threads/threadstest"
+	"resilver/healing/node/mysqld"
+	"resilver/healing/node/replication"
+	"resilver/healing/node/replication/replicationtest"
 )
 
 // TestThreadOwnerOnRealServers checks what the simulation assumes about UNTIL conditions and relay logs.
@@ -47,8 +48,8 @@ func insertTestRow(t *testing.T, primary *lab.Node, id int) (position string) {
 // interruptedHoldLeavesNoUntil ends a hold while the replica is on its way to a position.
 func interruptedHoldLeavesNoUntil(t *testing.T, primary, replica *lab.Node) {
 	ctx := t.Context()
-	owner := threadstest.Owner(connectAsRoot(t, replica), t.TempDir())
-	hold, err := owner.Take(threads.Scan)
+	owner := replicationtest.Reconciler(mysqld.LiveServer{Server: connectAsRoot(t, replica)}, t.TempDir())
+	hold, err := owner.Take(replication.Scan)
 	must(t, err)
 	must(t, hold.ApplyUntil(ctx, "", insertTestRow(t, primary, 900001), time.Minute))
 
@@ -71,7 +72,7 @@ func interruptedHoldLeavesNoUntil(t *testing.T, primary, replica *lab.Node) {
 // holdKeepsTheRelayLog pauses a replica whose relay log has the only copy of a row.
 func holdKeepsTheRelayLog(t *testing.T, primary, replica *lab.Node) {
 	ctx := t.Context()
-	hold, err := threadstest.Owner(connectAsRoot(t, replica), t.TempDir()).Take(threads.Scan)
+	hold, err := replicationtest.Reconciler(mysqld.LiveServer{Server: connectAsRoot(t, replica)}, t.TempDir()).Take(replication.Scan)
 	must(t, err)
 
 	var last string

@@ -4,7 +4,9 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"os/exec"
@@ -77,8 +79,9 @@ func requirePrimaryEndpoint(t *testing.T, n *lab.Node) {
 	must(t, err)
 	answer, err := http.DefaultClient.Do(request)
 	must(t, err)
-	if must(t, answer.Body.Close()); answer.StatusCode != http.StatusOK {
-		t.Errorf("/primary of %s: %s", n.Name, answer.Status)
+	body, err := io.ReadAll(answer.Body)
+	if must(t, errors.Join(err, answer.Body.Close())); answer.StatusCode != http.StatusOK {
+		t.Errorf("/primary of %s: %s: %s", n.Name, answer.Status, body)
 	}
 }
 

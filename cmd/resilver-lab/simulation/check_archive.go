@@ -18,7 +18,8 @@ import (
 
 // checkArchive waits for the archive's next segments, and compares its newest timeline with what clients have written.
 func (c *Cluster) checkArchive() {
-	c.Await("the binary log archive is complete", recoveryTimeout, func() (reason string) {
+	const timeout = 12 * time.Minute // the status calls it stuck after ten
+	c.Await("the binary log archive is complete", timeout, func() (reason string) {
 		time.Sleep(2 * time.Second) // reading the store is slow
 		c.readStore(func(ctx context.Context, timelines []*backup.Timeline) { reason = c.whyArchiveIsWrong(ctx, timelines) })
 		return reason
@@ -55,6 +56,11 @@ func (c *Cluster) whyArchiveIsWrong(ctx context.Context, timelines []*backup.Tim
 		if !primary.HasRow(id) && !slices.Contains(c.data.deletedRows, id) {
 			return fmt.Sprintf("its newest timeline has row %d, which the primary lacks", id)
 		}
+	}
+
+	// A primary begins at most one timeline an hour for missing transactions. Meanwhile the status must call the archive stuck.
+	if status := c.Primary().status; timelines[len(timelines)-1].IsGap && status != nil && status.BinlogArchive != nil && status.BinlogArchive.Stuck {
+		return ""
 	}
 
 	// Concurrent writes may be acknowledged in another order than they were committed.

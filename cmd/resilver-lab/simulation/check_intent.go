@@ -41,9 +41,11 @@ func (n *Node) checkIntent(channel *mysqlsim.Channel) {
 	switch {
 	case want.mustStayStopped && isRunning(channel, want.stopped):
 		n.intent.mustStayStopped = false
-		started := machine.Now()
+		started, source, primary := machine.Now(), n.Source(), n.c.Primary()
 		machine.After(catchUpTime, func() {
-			if n.madeWritableAt.Before(started) {
+			// A candidate catches up from another replica; see docs/switchover.md. It is not always the one that is promoted.
+			wasCandidate := n.madeWritableAt.After(started) || want.stopped == IOThread && source != primary && source != n.c.Primary()
+			if !wasCandidate {
 				n.c.Failf("the %s of %s was started %s ago, although an operator had stopped it", want.stopped, n, catchUpTime)
 			}
 		})

@@ -50,7 +50,7 @@ func (n *Node) checkDatadir() {
 	n.lastServer, n.lastData = n.server, data
 }
 
-// checkFailpoint follows a rebuild through its steps.
+// checkFailpoint follows a rebuild or a promotion through its steps.
 func (n *Node) checkFailpoint(point string) {
 	switch point {
 	case "preflight.begin":
@@ -64,12 +64,17 @@ func (n *Node) checkFailpoint(point string) {
 		n.enterCritical()
 	case "verify.end", "settle.begin":
 		n.criticalIn = nil
+	case "switch-stopped": // it is the recorded primary, but may wait for its replicas before it is writable
+		n.allowLoginsAgain()
 	}
 }
 
 // checkRebuildEnd is invariant 6: resilver starts no rebuild without a cause that a clone fixes. line is from the log.
 func (n *Node) checkRebuildEnd(line string) {
 	n.criticalIn = nil
+	if strings.Contains(line, " step=preflight") { // it may have failed before its first failpoint
+		n.hadCause = n.hadCause || n.hasCauseForRebuild()
+	}
 	if strings.Contains(line, " trigger=auto ") && !n.hadCause {
 		n.c.Failf("resilver has started a rebuild of %s, although nothing has happened that a clone fixes", n)
 	}
@@ -79,7 +84,10 @@ func (n *Node) hasCauseForRebuild() bool {
 	c := n.c
 	primary := c.Primary().lastServer
 	hasErrantRow := slices.ContainsFunc(n.lastServer.Rows(), func(id int64) bool { return !primary.HasRow(id) })
-	return hasErrantRow || n.notDurable || c.data.logsDiscarded || len(c.data.strayRows) > 0
+	lacksStrayRow := slices.ContainsFunc(c.data.strayRows, func(id int64) bool { return primary.HasRow(id) && !n.lastServer.HasRow(id) })
+	isBroken := !n.servedSince(machine.Now().Add(-5*time.Second)) || machine.Now().Sub(n.applierFailedAt) < statusLag ||
+		n.Source() != c.Primary()
+	return hasErrantRow || lacksStrayRow || n.notDurable || isBroken && (c.data.logsDiscarded || len(c.data.strayRows) > 0)
 }
 
 // enterCritical is invariants 1 and 2: only one node at a time, and not the primary, is between stop and verify.

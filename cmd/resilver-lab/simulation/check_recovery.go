@@ -96,7 +96,7 @@ func (c *Cluster) saysHealthy(status admin.Status) bool {
 
 // needsOnlyAcknowledger reports whether commits block without the one replica that can acknowledge them.
 func (c *Cluster) needsOnlyAcknowledger() bool {
-	return (c.SemiSync == Strict || c.SemiSync == OptionFiles) && c.Servers-len(c.Replicas) < 3
+	return c.commitsNeedAReplica() && c.Servers-len(c.Replicas) < 3
 }
 
 // whyThreadsAreHeld returns "" if no sidecar says that it holds a replication thread.
@@ -119,6 +119,8 @@ func (c *Cluster) whyNotProtected() string {
 		return "automatic failover is not active"
 	case c.isManaged() && !status.SemiSync.Is(admin.SemiSyncProtected):
 		return "writes are not protected"
+	case c.Failover && c.SemiSync == OptionFiles && !c.Primary().hasSemiSyncOn():
+		return "semi-sync has not followed the primary role"
 	}
 	return ""
 }
@@ -128,7 +130,7 @@ func (c *Cluster) checkData() {
 	c.clients.stopped = true
 	primary := c.Primary()
 	c.Sleep(time.Second)
-	c.Await("the replicas have the primary's rows", time.Minute, func() string {
+	c.Await("the replicas have the primary's rows", recoveryTimeout, func() string {
 		for _, n := range c.Nodes {
 			if n.server == nil || primary.server == nil || !slices.Equal(n.server.Rows(), primary.server.Rows()) {
 				return n.Name + " differs from " + primary.Name
@@ -150,7 +152,7 @@ func (c *Cluster) checkData() {
 // checkLossIsReported checks that no acknowledged write is gone while the status denies it.
 func (c *Cluster) checkLossIsReported() {
 	primary := c.Primary()
-	lost := slices.IndexFunc(c.clients.writes, func(w write) bool { return !primary.server.HasRow(w.id) })
+	lost := slices.IndexFunc(c.clients.writes, func(w write) bool { return !primary.server.HasRow(w.id) && w.mayBeLost != hiddenRestart })
 	if lost < 0 {
 		return
 	}

@@ -3,6 +3,7 @@
 package simulation
 
 import (
+	"slices"
 	"strings"
 	"time"
 
@@ -25,18 +26,19 @@ const (
 type serverHistory struct {
 	wasWritable    bool
 	madeWritableAt time.Time
-	terms          int // how often it has become the primary
+	// operatorSetReadOnly is set if an operator has turned super_read_only on since the server was last made writable.
+	operatorSetReadOnly bool
+	terms               int // how often it has become the primary
 	// When each of these last held. They show whether a status was true a moment ago.
-	writableAt, looksWritableAt, replicatingAt, semiSyncAt time.Time
+	writableAt, looksWritableAt, replicatingAt, applierFailedAt, semiSyncAt time.Time
 	// committingSince is the start of the current run of commits without a pause.
 	committingSince, lastCommitAt time.Time
 	// sidecarAbsentAt is when its sidecar last did not run, and unfencedAt when its fence process did not either.
 	sidecarAbsentAt, unfencedAt time.Time
 	// mayAcknowledgeLate is set while docs/semi-sync.md allows it to acknowledge the commits of a former primary.
 	mayAcknowledgeLate bool
-	// Since it last replicated from the primary, it may have missed a role change, or its sidecar was refused a login.
-	// It may then keep replicating through its former source; see docs/limits.md.
-	mayHaveMissedChange, wasRefused bool
+
+	starts []serverStart
 
 	lastStatementAt  time.Time
 	statementsAtOnce int
@@ -46,6 +48,12 @@ type serverHistory struct {
 	sidecarStarts            int
 	refusals                 map[*Node]int // refused logins of its sidecar, by server
 	refusesAccount           bool          // its server has refused the last login of the replication account
+}
+
+// serverStart is when a mysqld has started, by a clock that was wrong by offset.
+type serverStart struct {
+	at     time.Time
+	offset time.Duration
 }
 
 // watch runs the periodic checks until the run ends.
@@ -69,8 +77,22 @@ func (n *Node) serverStarted() {
 	n.mayAcknowledgeLate = true
 	n.sidecarStartedReceiverAt = time.Time{}
 	n.allowLoginsAgain()
+	n.noteStartTime()
 	n.checkDatadir()
 	n.checkServer()
+}
+
+// hiddenRestart is the one exception of docs/semi-sync.md that the status cannot report.
+const hiddenRestart = "a wrong clock gives a mysqld the start time of an earlier one"
+
+// noteStartTime applies the exception hiddenRestart.
+func (n *Node) noteStartTime() {
+	const tolerance = 3 * time.Second // that of resilver, and the rounding of Uptime
+	start := serverStart{machine.Now().Add(n.ClockOffset()), n.ClockOffset()}
+	if slices.ContainsFunc(n.starts, func(s serverStart) bool { return s.offset != start.offset && s.at.Sub(start.at).Abs() <= tolerance }) {
+		n.c.excuseLoss(hiddenRestart)
+	}
+	n.starts = append(n.starts, start)
 }
 
 func (n *Node) checkServer() {
@@ -83,7 +105,6 @@ func (n *Node) checkServer() {
 		n.sidecarAbsentAt = now
 	}
 	if !up {
-		n.mayHaveMissedChange = true
 		return
 	}
 
@@ -93,7 +114,7 @@ func (n *Node) checkServer() {
 			n.terms++
 			n.allowLoginsAgain()
 		}
-		n.madeWritableAt = now
+		n.madeWritableAt, n.operatorSetReadOnly = now, false
 		n.intent = intent{}
 		n.checkHasAcknowledgedWrites()
 	}
@@ -115,25 +136,20 @@ func (n *Node) checkServer() {
 	if ch := st.Channel; ch != nil && ch.Connected && ch.ApplierRunning {
 		n.replicatingAt = now
 	}
+	if st.Channel != nil && st.Channel.ApplierErrno != 0 {
+		n.applierFailedAt = now
+	}
 	n.checkEventRunsOnce(st.Writable)
 	n.c.checkSemiSync()
-	switch {
-	case n == n.c.Primary(), n.Source() == n.c.Primary() && st.Channel.Connected && st.Channel.ApplierRunning:
-		n.mayAcknowledgeLate, n.mayHaveMissedChange, n.wasRefused = false, false, false
-	case now.Sub(n.sidecarAbsentAt) < time.Second, now.Before(n.c.partitionsEndAt), !n.StateDisk.Works(), n.c.isPrimaryAbsent():
-		n.mayHaveMissedChange = true
+	if n == n.c.Primary() || n.Source() == n.c.Primary() && st.Channel.Connected && st.Channel.ApplierRunning {
+		n.mayAcknowledgeLate = false
 	}
 	if st.Channel != nil {
 		n.checkIntent(st.Channel)
 		n.checkAcknowledgesOnlyPrimary(st)
-		n.mayAcknowledgeLate = n.mayAcknowledgeLate || !n.Sidecar.Running() || !n.DataDisk.Works() || !st.Channel.ApplierRunning
+		cannotStopReceiver := !n.DataDisk.Works() || n.c.Engine == mysqlsim.MariaDB && !st.Channel.ApplierRunning
+		n.mayAcknowledgeLate = n.mayAcknowledgeLate || !n.Sidecar.Running() || cannotStopReceiver
 	}
-}
-
-// isPrimaryAbsent reports whether no replica can be repointed now, because the primary or its sidecar does not answer.
-func (c *Cluster) isPrimaryAbsent() bool {
-	primary := c.Primary()
-	return !primary.Sidecar.Running() || !primary.Mysqld.Running()
 }
 
 func (n *Node) wasPrimaryTwice() bool { return n.terms > 1 }
@@ -171,7 +187,7 @@ func (c *Cluster) acknowledged(n *Node, id int64) {
 	}
 	n.lastCommitAt = now
 
-	protected := c.isManaged() || now.Sub(n.semiSyncAt) <= watchInterval && n.hasSemiSyncOn()
+	protected := c.SemiSync != Asynchronous || now.Sub(n.semiSyncAt) <= watchInterval && n.hasSemiSyncOn()
 	if !protected && c.Failover {
 		w.mayBeLost = "replication was asynchronous"
 	}

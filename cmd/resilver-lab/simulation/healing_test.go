@@ -185,11 +185,27 @@ func TestDelaySurvivesAFlashbackThatTheServerRefuses(t *testing.T) {
 		await := db5.AtStep("sends BINLOG", func(s *Step) { s.Err = &mysqlsim.Error{Number: 1227, Message: "Access denied"} })
 		_, _ = db5.Resilver("rejoin", "--override", "not-delayed")
 		await()
+
+		c.Sleep(3 * time.Minute) // db1 rejoins meanwhile
+		c.Expect(db5.blockingGuard() == "not-delayed", "the clone of a delayed replica does not wait for an operator")
+		db5.MustRun("rejoin", "--override", "not-delayed")
 		c.AwaitHealthy()
 	})
 }
 
-func TestDelaySurvivesARebuildAfterAnAbandonedSourceChange(t *testing.T) {
+func TestRebuildAdmitsClientsAfterAKilledStatement(t *testing.T) {
+	scenario(t, Setup{Engine: mysqlsim.MySQL, Servers: 3, SemiSync: Asynchronous}, func(c *Cluster) {
+		db3 := c.Node("db3")
+		await := db3.AtStep("sends RESET PERSIST IF EXISTS", func(s *Step) {
+			s.Err = &mysqlsim.Error{Number: 1317, Message: "Query execution was interrupted"}
+		})
+		db3.MustRun("rebuild")
+		await()
+		c.AwaitHealthy()
+	})
+}
+
+func TestDelaySurvivesARebuildAfterAnInterruptedSourceChange(t *testing.T) {
 	setup := Setup{Engine: mysqlsim.MariaDB, Servers: 3, SemiSync: Asynchronous, Replicas: map[string]ReplicaSettings{"db3": {Delay: 20 * time.Second}}}
 	scenario(t, setup, func(c *Cluster) {
 		db1, db2, db3 := c.firstThree()
@@ -197,7 +213,9 @@ func TestDelaySurvivesARebuildAfterAnAbandonedSourceChange(t *testing.T) {
 		_, _ = db1.Resilver("switch", "db2")
 		c.must(db2.PurgeBinaryLogs())
 		c.Sleep(30 * time.Second)
-		_, _ = db3.Resilver("rejoin")
+		c.Expect(db3.Source() == db2 && db3.shows(state.Purged), "the change of the source was not finished")
+		db3.MustRefuse("rebuild")
+		db3.MustRun("rebuild", "--override", "not-delayed")
 		c.AwaitHealthy()
 	})
 }

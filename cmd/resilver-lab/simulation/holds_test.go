@@ -73,3 +73,19 @@ func TestThreadsStoppedByAnEarlierReleaseAreRestarted(t *testing.T) {
 		})
 	}
 }
+
+func TestThreadStoppedByAnOperatorStaysStopped(t *testing.T) {
+	onBothEngines(t, Setup{Servers: 4, SemiSync: Managed, Failover: true}, func(c *Cluster) {
+		db3, db4 := c.Node("db3"), c.Node("db4")
+		db3.StopThread(IOThread)
+		db4.StopThread(SQLThread)
+		c.Expect(db3.intent.mustStayStopped && db4.intent.mustStayStopped, "a thread was started at once, or is shown as held")
+
+		db3.KillSidecar(time.Second)
+		db4.KillSidecar(10 * time.Second)
+		c.Sleep(2 * time.Minute)
+		db3.StartThread()
+		db4.StartThread()
+		c.AwaitHealthy()
+	})
+}

@@ -122,9 +122,6 @@ func (n *Node) hooks() mysqlsim.Hooks {
 			if user == replicationAccount {
 				n.checkLogin(c.nodeAt(from), replica, err)
 			}
-			if client := c.nodeAt(from); err != nil && client != nil && !replica {
-				client.wasRefused = true
-			}
 		},
 		LosesAck: func() bool { return machine.Now().Before(n.losesAcksUntil) },
 		Unknown:  func(text string, err error) { c.Failf("the simulated mysqld does not know %q: %v", text, err) },

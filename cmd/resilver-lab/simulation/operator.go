@@ -140,6 +140,7 @@ func (n *Node) despiteReadOnly(statements ...string) error {
 	if st, _ := n.Server(); !st.SuperReadOnly {
 		return n.SQL(statements...)
 	}
+	n.operatorSetReadOnly = true
 	return n.SQL(slices.Concat([]string{"SET GLOBAL super_read_only = OFF"}, statements, []string{"SET GLOBAL super_read_only = ON"})...)
 }
 

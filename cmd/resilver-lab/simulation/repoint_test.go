@@ -9,6 +9,7 @@ import (
 
 	"resilver/cmd/resilver-lab/simulation/machine"
 	"resilver/watchdog/mysql/mysqlsim"
+	"resilver/watchdog/state"
 )
 
 // refuseRepointing makes the statements that change or remove the server's source fail for d.
@@ -69,9 +70,6 @@ func TestReplicaThatCannotBeRepointedAcknowledgesNothing(t *testing.T) {
 					c.Expect(c.Primary() == db2, "%s was promoted", c.Primary())
 					db3.expectNoAcknowledgementsFor(db1)
 
-					// If db1 rejoined first, db3 would keep replicating through it.
-					c.Sleep(2 * time.Second)
-					db1.PowerCycle(2 * time.Minute)
 					primary := c.AwaitHealthy()
 					c.Sleep(5 * time.Second)
 					c.Expect(db3 == primary || db3.Acknowledges(primary), "db3 has rejoined without semi-sync")
@@ -112,5 +110,32 @@ func TestLateRepointDoesNotEnableSemiSyncAfterManagementEnds(t *testing.T) {
 		st, _ := db3.Server()
 		c.Expect(db2.Status().SemiSync == nil && db3.Source() == db2, "semi-sync is still managed, or db3 was not repointed")
 		c.Expect(!st.SemiSyncReplica, "resilver has turned semi-sync on for db3")
+	})
+}
+
+// By the time its sidecar returns, the replica's source is a replica again, as in a deliberate chain.
+func TestReplicaThatMissedTwoRoleChangesIsRepointed(t *testing.T) {
+	onBothEngines(t, Setup{Servers: 4, SemiSync: Asynchronous}, func(c *Cluster) {
+		db4 := c.Node("db4")
+		db4.KillSidecar(40 * time.Second)
+		c.Node("db1").Switch("db2")
+		c.Sleep(10 * time.Second)
+		c.Node("db2").Switch("db3")
+
+		c.Sleep(40 * time.Second)
+		c.Expect(db4.Source() == c.Node("db3"), "db4 replicates from %s", db4.Source())
+	})
+}
+
+func TestReplicaThatCannotBeRepointedSaysSoAndTriesAgain(t *testing.T) {
+	onBothEngines(t, Setup{Servers: 3, SemiSync: Asynchronous}, func(c *Cluster) {
+		db1, db2, db3 := c.firstThree()
+		db3.refuseRepointing(30 * time.Second)
+		db1.Switch("db2")
+		c.Sleep(25 * time.Second)
+		c.Expect(db3.Source() == db1 && db3.shows(state.SourceDemoted), "db3 is not shown as left behind")
+
+		c.Sleep(40 * time.Second)
+		c.Expect(db3.Source() == db2, "db3 was not repointed")
 	})
 }

@@ -78,15 +78,23 @@ func (s *schedule) troubleInCompany() {
 	for range s.rand.IntN(3) {
 		s.inject(degrades, pick(s.rand, primary, primary, s.pickTarget()), s.between(5*time.Second, 20*time.Second))
 	}
-	s.Sleep(s.between(0, 4*time.Second))
+	if chance(s.rand, 0.7) { // its last messages then arrive after its failure
+		s.congest(primary, s.lasting(10*time.Second))
+	}
+	if chance(s.rand, 0.7) { // its last commits then are only in relay logs
+		for _, n := range s.Nodes {
+			s.takeBackupLock(n, s.lasting(5*time.Second))
+		}
+	}
+	s.Sleep(s.between(0, pick(s.rand, 2*time.Second, 2*time.Second, 4*time.Second)))
 
-	s.inject(stopsWrites, primary, s.between(10*time.Second, 40*time.Second))
-	share, spread := pick(s.rand, 0.3, 1, 1), pick(s.rand, 0, 0, 3*time.Second)
+	s.inject(pick(s.rand, stopsWrites, stopsHost), primary, s.between(10*time.Second, 40*time.Second))
+	share, crashes, spread := pick(s.rand, 0.3, 1, 1, 1), pick(s.rand, 0.5, 1, 1, 1), pick(s.rand, 0, 0, 0, 3*time.Second)
 	for _, n := range primary.Others() {
 		s.Sleep(s.between(0, spread))
 		switch {
 		case !chance(s.rand, share):
-		case chance(s.rand, 0.8):
+		case chance(s.rand, crashes):
 			n.KillServer(0)
 		default:
 			s.inject(anyEffect, n, s.pickDuration())
@@ -120,7 +128,7 @@ func (s *schedule) changeOfAcknowledgers() {
 // way.
 func (s *schedule) absence() {
 	absent := pick(s.rand, s.Nodes...)
-	if last := s.Nodes[len(s.Nodes)-1]; s.Replicas[last.Name] != (ReplicaSettings{}) && chance(s.rand, 0.6) {
+	if last := s.Nodes[len(s.Nodes)-1]; s.Replicas[last.Name] != (ReplicaSettings{}) && chance(s.rand, 0.8) {
 		absent = last // it has the most to lose
 	}
 
@@ -149,12 +157,15 @@ func (s *schedule) absence() {
 	s.Sleep(s.between(5*time.Second, 15*time.Second))
 }
 
-// interruptionRate favours the steps that leave the server in a new state.
+// interruptionRate favours the steps that leave the server in a new state, above all one without a role.
 func interruptionRate(step *Step) float64 {
-	if step.ChangedServer {
-		return 0.3
+	switch st, _ := step.Node.Server(); {
+	case !step.ChangedServer:
+		return 0.005
+	case st.Channel == nil && !st.Writable && step.Node != step.Node.c.Primary():
+		return 0.8
 	}
-	return 0.02
+	return 0.15
 }
 
 // changeRole starts a switchover or a failover, and waits a while for it to end.

@@ -21,6 +21,7 @@ type effect uint8
 
 const (
 	stopsWrites effect = 1 << iota // on the primary, it leads to a failover
+	stopsHost                      // the sidecar stops with mysqld
 	degrades                       // the node goes on working, but badly
 	obstructs                      // it keeps a replica from replicating until somebody acts
 	disturbs                       // none of these
@@ -33,8 +34,8 @@ var faultKinds = []faultKind{
 	{stopsWrites, true, func(_ *schedule, n *Node, d time.Duration) { n.KillServer(d) }},
 	{stopsWrites, true, func(_ *schedule, n *Node, d time.Duration) { n.StopService(d) }},
 	{stopsWrites, true, func(_ *schedule, n *Node, d time.Duration) { n.Freeze("mysqld", n.Mysqld, d) }},
-	{stopsWrites, false, func(_ *schedule, n *Node, d time.Duration) { n.PowerCycle(d) }},
-	{stopsWrites, false, (*schedule).suspend},
+	{stopsWrites | stopsHost, false, func(_ *schedule, n *Node, d time.Duration) { n.PowerCycle(d) }},
+	{stopsWrites | stopsHost, false, (*schedule).suspend},
 	{disturbs, false, func(_ *schedule, n *Node, d time.Duration) { n.KillSidecar(d) }},
 	{disturbs, false, func(_ *schedule, n *Node, d time.Duration) { n.StopSidecar(d) }},
 	{disturbs, false, func(_ *schedule, n *Node, d time.Duration) { n.Freeze("the sidecar", n.Sidecar, d) }},
@@ -96,7 +97,7 @@ func (s *schedule) slowDown(n *Node, d time.Duration) {
 
 // congest delays what the node's sidecar sends to its peers, as when a clone fills a queue that replication does not use.
 func (s *schedule) congest(n *Node, d time.Duration) {
-	n.Delay(n.Others(), peerPort, s.between(time.Second, 10*time.Second).Round(time.Millisecond), d)
+	n.Delay(n.Others(), peerPort, s.between(3*time.Second, 10*time.Second).Round(time.Millisecond), d)
 }
 
 // stepClock makes a host's clock wrong, until NTP sets it right.

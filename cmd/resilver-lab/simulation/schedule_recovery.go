@@ -29,6 +29,7 @@ func (s *schedule) recover() {
 
 	for _, undo := range s.undo {
 		undo()
+		s.Sleep(100 * time.Millisecond) // nobody types two commands at the same instant
 	}
 	s.undo = nil
 	s.Await("the operators have started their threads again", recoveryTimeout, func() (reason string) {
@@ -60,24 +61,21 @@ func (s *schedule) checkLetsGo() {
 // attend does what the manual leaves to an operator by design, until the run ends. Any other safety check must pass in
 // the end.
 func (s *schedule) attend() {
-	wasChained := map[*Node]bool{}
 	for range time.Tick(15 * time.Second) {
 		for _, n := range s.Nodes {
 			switch guard := n.blockingGuard(); {
 			case s.Ended():
 			case s.isCalm() && n.refusesAccount: // the lock has come back with a clone
 				_ = n.AlterReplicationAccount("ACCOUNT UNLOCK")
+			case s.isCalm() && n.isKeptReadOnly():
+				_, _ = n.Resilver("open")
+			case s.isCalm() && n.shows(state.RowsExtra) && s.Primary().lastServer.HasRow(s.strayRow): // a repair has copied it since
+				_, _ = n.Resilver("scan")
 			case s.isCalm() && n.waitsForAWrongTime():
 				s.leaveToOperator(n, "broken-long-enough")
-			case s.strayRow != 0 && n.isStuckAfterFlashback():
+			case s.cannotReplicateAfterHealing(n):
 				s.leaveToOperator(n, "breaker")
-			case s.isLeftInSourceChange(n):
-				n.resumeReplication()
-			case s.isLeftInChain(n):
-				s.note("an operator points %s at the primary", n)
-				_ = n.ReplicateFrom(s.Primary())
-				wasChained[n] = true
-			case s.isCalm() && n.Source() == s.Primary() && n.shows(state.ErrantTransactions) && (wasChained[n] || n.isReplicating()):
+			case s.isCalm() && n.Source() == s.Primary() && n.shows(state.ErrantTransactions) && n.isReplicating():
 				s.heal(n, "rejoin")
 			case (guard == "not-delayed" || guard == "same-filters") && s.Replicas[n.Name] != (ReplicaSettings{}):
 				s.heal(n, n.healingCommand())
@@ -100,51 +98,28 @@ func (s *schedule) leaveToOperator(n *Node, guard string) {
 	s.leftToOperator = guard
 }
 
-// isLeftInSourceChange reports whether resilver has given up a change of the source in the middle, because the primary
-// has refused the login or has purged binary logs that the replica needs.
-func (s *schedule) isLeftInSourceChange(n *Node) bool {
+// isKeptReadOnly reports whether the primary stays read-only because an operator has set it so.
+func (n *Node) isKeptReadOnly() bool {
+	own := n.ownStatus()
+	return n == n.c.Primary() && n.operatorSetReadOnly && own != nil && own.Role == state.RolePrimary && own.Reason == state.NoSource
+}
+
+// cannotReplicateAfterHealing reports whether an operator has spoiled a rebuild or a flashback, which then opens the
+// circuit breaker: by purging binary logs meanwhile, or by a changed row that a flashback leaves as it is.
+func (s *schedule) cannotReplicateAfterHealing(n *Node) bool {
 	st, _ := n.Server()
 	own := n.ownStatus()
-	switch {
-	case !s.isCalm(), own == nil, n == s.Primary(), n.hasStoppedThread(), !n.wasRefused && !s.hasPurged:
+	if own == nil || own.Rebuild == nil || own.Rebuild.Step != state.StepVerify || st.Channel == nil {
 		return false
-	case st.Channel == nil:
-		return own.Reason == state.NoSource
 	}
-	return !st.Channel.ReceiverRunning && st.Channel.ReceiverErrno == 0 && n.showsStopWithoutHold()
-}
-
-// resumeReplication does what `resilver status` advises.
-func (n *Node) resumeReplication() {
-	if st, _ := n.Server(); st.Channel == nil {
-		_, _ = n.Resilver("rejoin")
-		return
-	}
-	n.c.note("an operator starts replication on %s", n)
-	n.mayAcknowledgeLate = true
-	_ = n.SQL(n.c.Say("START REPLICA"))
-}
-
-// isStuckAfterFlashback reports whether a flashback has met rows that differ for another reason. It then fails.
-func (n *Node) isStuckAfterFlashback() bool {
-	st, _ := n.Server()
-	own := n.ownStatus()
-	return own != nil && own.Rebuild != nil && own.Rebuild.Method == model.MethodFlashback && own.Rebuild.Step == state.StepVerify &&
-		st.Channel != nil && st.Channel.ApplierErrno != 0
+	return s.hasPurged && own.Reason == state.Purged && !st.Channel.ReceiverRunning && st.Channel.ReceiverErrno != 0 ||
+		s.strayRow != 0 && own.Rebuild.Method == model.MethodFlashback && st.Channel.ApplierErrno != 0
 }
 
 // waitsForAWrongTime reports whether the node's fault is dated in the future, by a clock that has been set back since.
 func (n *Node) waitsForAWrongTime() bool {
 	own := n.ownStatus()
 	return own != nil && slices.ContainsFunc(own.Conditions, func(c state.Condition) bool { return c.Since.Sub(machine.Now()) > time.Minute })
-}
-
-// isLeftInChain reports whether a replica that could not be repointed still replicates through its former source.
-func (s *schedule) isLeftInChain(n *Node) bool {
-	st, _ := n.Server()
-	primary, _ := s.Primary().Server()
-	isChained := n != s.Primary() && n.Source() != s.Primary() && st.Channel != nil && st.Channel.Connected && st.Channel.ApplierRunning
-	return s.isCalm() && primary.Writable && isChained && (n.mayHaveMissedChange || n.wasRefused)
 }
 
 func (n *Node) isReplicating() bool { return n.servedSince(machine.Now().Add(-time.Second)) }
@@ -164,10 +139,11 @@ func (s *schedule) needsOperator(guard string) bool {
 	case "errant": // they cannot be archived
 		return s.hasPurged || s.Engine == mysqlsim.MariaDB && slices.ContainsFunc(s.Nodes, (*Node).wasPrimaryTwice)
 	case "semi-sync": // no other replica acknowledges
-		return s.SemiSync == Strict || s.SemiSync == OptionFiles
-	case "donor": // its commits wait for the replica that needs the clone
+		acknowledgers := slices.DeleteFunc(slices.Clone(s.Nodes), func(n *Node) bool { return !n.Acknowledges(s.Primary()) })
+		return s.commitsNeedAReplica() && len(acknowledgers) < 2
+	case "donor": // its commits wait for replicas that all need a clone
 		st, _ := s.Primary().Server()
-		return st.Waiting > 0 && s.needsOnlyAcknowledger()
+		return st.Waiting > 0 && (s.needsOnlyAcknowledger() || s.hasPurged && s.commitsNeedAReplica())
 	}
 	return false
 }

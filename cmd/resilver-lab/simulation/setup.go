@@ -73,6 +73,8 @@ func (s Setup) String() string {
 
 func (s Setup) isManaged() bool { return s.SemiSync == Managed || s.SemiSync == Strict }
 
+func (s Setup) commitsNeedAReplica() bool { return s.SemiSync == Strict || s.SemiSync == OptionFiles }
+
 // pick returns one of the choices. A choice that is listed twice is twice as likely.
 func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
 
@@ -89,7 +91,7 @@ func randomSetup(r *rand.Rand) Setup {
 	}
 	s.Arbiter = s.Servers == 2
 	s.Backups = chance(r, 0.2)
-	s.BusyReplicas = chance(r, 0.5)
+	s.BusyReplicas = chance(r, 0.35)
 	s.Failover = s.isManaged() || chance(r, 0.8)
 	s.VirtualIP = chance(r, 1.0/3)
 

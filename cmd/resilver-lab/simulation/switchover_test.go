@@ -309,3 +309,17 @@ func TestAbortedSwitchoverKeepsTheEventsDespiteAHungDisk(t *testing.T) {
 		c.AwaitHealthy()
 	})
 }
+
+// The ALTER EVENT outlasts the sidecar that sent it, and takes effect after the next one's rollback.
+func TestInterruptedSwitchoverKeepsTheEventsDespiteAHungDisk(t *testing.T) {
+	onBothEngines(t, Setup{Servers: 3, SemiSync: Asynchronous}, func(c *Cluster) {
+		db1 := c.Node("db1")
+		sent := db1.AtStep("sends ALTER DEFINER", func(*Step) { db1.DataDisk.Hang(40 * time.Second) })
+		go func() { _, _ = db1.Resilver("switch", "db2") }()
+		sent()
+		c.Sleep(100 * time.Millisecond)
+		db1.KillSidecar(time.Second)
+		c.Sleep(45 * time.Second)
+		c.AwaitHealthy()
+	})
+}

@@ -14,7 +14,7 @@ import (
 	"resilver/healing/clone/inventory"
 	"resilver/healing/clone/tool"
 	"resilver/healing/clone/transfer"
-	"resilver/healing/node/threads"
+	"resilver/healing/node/replication"
 	"resilver/watchdog/model"
 	"resilver/watchdog/sys/asuser"
 )
@@ -148,23 +148,23 @@ func endStream(conn net.Conn, recipientClosed <-chan struct{}) error {
 
 // stream runs the backup tool and sends its output to conn. Some options let the tool stop a running SQL thread, and
 // xtrabackup makes it wait at any DDL until the backup ends. In those cases stream first takes exclusive control of the
-// replication threads (a threads.Hold). Releasing that control starts the SQL thread again. A failover revokes the
+// replication threads (a replication.Hold). Releasing that control starts the SQL thread again. A failover revokes the
 // control, which cancels the backup.
 func (b *backup) stream(ctx context.Context, conn net.Conn) error {
 	if !b.server.ApplierRunning || (!b.mayStopApplier && b.tool != tool.Xtrabackup) {
 		return b.runTool(ctx, conn)
 	}
 
-	var hold *threads.Hold
-	err := threads.RetryWhileHeld(ctx, func() (err error) {
-		hold, err = b.donor.opts.Threads.Take(threads.Donor)
+	var hold *replication.Hold
+	err := replication.RetryWhileHeld(ctx, func() (err error) {
+		hold, err = b.donor.opts.Replication.Take(replication.Donor)
 		return err
 	})
 	if err != nil {
 		return b.sendError(ctx, conn, err)
 	}
 	defer hold.Close(ctx)
-	if err := hold.WillStop(threads.Set{Applier: b.mayStopApplier}); err != nil {
+	if err := hold.Keep(replication.Set{Applier: b.mayStopApplier}); err != nil {
 		return b.sendError(ctx, conn, err)
 	}
 
@@ -310,7 +310,7 @@ var blamelessErrors = []error{
 	model.ErrTokenAhead,
 	model.ErrTokenStale,
 	model.ErrNoQuorum,
-	threads.ErrHeld,
+	replication.ErrHeld,
 	errStalledWithLock,
 	errOverrunInStall,
 }

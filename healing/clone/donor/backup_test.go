@@ -22,8 +22,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"resilver/healing/clone/tool"
-	"resilver/healing/node/threads"
-	"resilver/healing/node/threads/threadstest"
+	"resilver/healing/node/replication"
+	"resilver/healing/node/replication/replicationtest"
 	"resilver/watchdog/model"
 	"resilver/watchdog/sys/proc"
 )
@@ -217,9 +217,9 @@ const donateCommand = "donate-until-killed"
 func donateUntilKilled(state string, dirs []string) int {
 	d, err := New(Options{
 		CheckToken: func(string, uint64, string) error { return nil }, Server: &fakeServer{info: replicaInfo(state)}, Tools: &tool.Finder{Dirs: dirs},
-		Backups:  map[tool.Name]Settings{tool.Mariabackup: {Args: []string{"--safe-slave-backup"}}},
-		Threads:  threadstest.Owner(&fakeServer{}, state),
-		StateDir: state, MaxPause: time.Hour, Logger: slog.New(slog.DiscardHandler),
+		Backups:     map[tool.Name]Settings{tool.Mariabackup: {Args: []string{"--safe-slave-backup"}}},
+		Replication: replicationtest.Reconciler(&fakeServer{}, state),
+		StateDir:    state, MaxPause: time.Hour, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err == nil {
 		var serve func(context.Context, net.Conn) error
@@ -265,7 +265,7 @@ func TestNextSidecarRestartsApplierAfterKill(t *testing.T) {
 	d := newScriptDonor(t, endlessScript, func(o *Options) { o.StateDir = state })
 	for range 2 {
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
-		err := errors.Join(d.CleanUp(ctx), d.opts.Threads.Run(ctx))
+		err := errors.Join(d.CleanUp(ctx), d.opts.Replication.Run(ctx))
 		cancel()
 		if err != nil || d.server.restored != 1 {
 			t.Errorf("restored %d times, %v", d.server.restored, err)
@@ -297,10 +297,10 @@ func TestCleanUpKillsOnlyTheRecordedTool(t *testing.T) {
 	other.Start += "0"
 	record(other)
 	cleanUp := func(what string) {
-		if err := d.CleanUp(t.Context()); err != nil || !d.opts.Threads.Stopped().Applier {
+		if err := d.CleanUp(t.Context()); err != nil || !d.opts.Replication.Stopped().Applier {
 			t.Errorf("%s: the SQL thread will not be started: %v", what, err)
 		}
-		d.opts.Threads.Forget(threads.Donor)
+		d.opts.Replication.ForgetIntent()
 	}
 	if cleanUp("another process"); !isAlive(born.PID) {
 		t.Error("another process was killed")
@@ -328,9 +328,9 @@ func TestFailoverEndsABackupThatStopsTheSQLThread(t *testing.T) {
 	var pid int
 	eventually(t, func() (err error) { pid, err = recordedPID(d.opts.StateDir); return err })
 
-	d.opts.Threads.PrepareFailover(t.Context())
+	d.opts.Replication.PrepareFailover(t.Context())
 
-	if err := <-d.result; !errors.Is(err, threads.ErrHeld) || isAlive(pid) || d.server.restored != 1 {
+	if err := <-d.result; !errors.Is(err, replication.ErrHeld) || isAlive(pid) || d.server.restored != 1 {
 		t.Errorf("the backup ended with %v; its tool runs: %t; %d starts of the SQL thread", err, isAlive(pid), d.server.restored)
 	}
 }
@@ -353,9 +353,9 @@ func TestFailoverEndsAnXtrabackup(t *testing.T) {
 	go func() { _, _ = io.Copy(io.Discard, far) }()
 	eventually(t, func() error { _, err := recordedPID(d.opts.StateDir); return err })
 
-	d.opts.Threads.PrepareFailover(t.Context())
+	d.opts.Replication.PrepareFailover(t.Context())
 
-	if err := awaitResult(t, d.result); !errors.Is(err, threads.ErrHeld) || d.server.restored != 0 {
+	if err := awaitResult(t, d.result); !errors.Is(err, replication.ErrHeld) || d.server.restored != 0 {
 		t.Errorf("the backup ended with %v, and %d starts of the SQL thread", err, d.server.restored)
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"resilver/healing/clone/tool"
-	"resilver/healing/node/threads"
+	"resilver/healing/node/replication"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 )
@@ -28,9 +28,9 @@ type Options struct {
 	Disabled bool // node.donor is false, so every request is refused
 	// CheckToken returns nil if the token is that of the current lease, caller its holder and this node its donor.
 	// [model.ErrTokenAhead] pauses a stream, and any other error aborts it. It must not block.
-	CheckToken func(clusterID string, token uint64, caller string) error
-	Server     Server
-	Threads    *threads.Owner
+	CheckToken  func(clusterID string, token uint64, caller string) error
+	Server      Server
+	Replication *replication.Reconciler
 	// Limit is the rate limit that all streams share. It may be nil.
 	Limit *rate.Limiter
 	// OnBytesSent, if set, counts the bytes sent to recipients.
@@ -81,7 +81,7 @@ type Donor struct {
 // New validates the options and returns a Donor.
 func New(opts Options) (*Donor, error) {
 	switch {
-	case opts.CheckToken == nil || opts.Server == nil || opts.Threads == nil || opts.Tools == nil || opts.Logger == nil:
+	case opts.CheckToken == nil || opts.Server == nil || opts.Replication == nil || opts.Tools == nil || opts.Logger == nil:
 		return nil, errors.New("donor: CheckToken, Server, Threads, Tools and a logger are required")
 	case !filepath.IsAbs(opts.StateDir):
 		return nil, fmt.Errorf("donor: state directory %q is not an absolute path", opts.StateDir)

@@ -14,8 +14,8 @@ import (
 	"go.uber.org/goleak"
 
 	"resilver/healing/clone/tool"
-	"resilver/healing/node/threads"
-	"resilver/healing/node/threads/threadstest"
+	"resilver/healing/node/replication"
+	"resilver/healing/node/replication/replicationtest"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/testtier"
@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 
 // fakeServer stands in for mysqld.
 type fakeServer struct {
-	threadstest.Unused
+	replicationtest.Unused
 	info     ServerInfo
 	dial     func(context.Context) (net.Conn, error)
 	err      error // returned by Info and StartApplier
@@ -52,7 +52,7 @@ func (s *fakeServer) DecodeFileNames(_ context.Context, names []string) ([]strin
 
 // Observe shows the SQL thread as a killed tool leaves it.
 func (s *fakeServer) Observe(context.Context) state.Observation {
-	return threadstest.Replica(threads.Set{Receiver: true})
+	return replicationtest.Replica(replication.Set{Receiver: true})
 }
 
 // newDonor returns a donor for the server. change, if not nil, adjusts its options.
@@ -63,7 +63,7 @@ func newDonor(t *testing.T, s *fakeServer, change func(*Options)) *Donor {
 	if change != nil {
 		change(&o)
 	}
-	o.Threads = threadstest.Owner(s, o.StateDir)
+	o.Replication = replicationtest.Reconciler(s, o.StateDir)
 	d, err := New(o)
 	if err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 	"github.com/google/renameio/v2"
 
 	"resilver/healing/clone/tool"
-	"resilver/healing/node/threads"
+	"resilver/healing/node/replication"
 	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/retry"
 )
@@ -114,7 +114,7 @@ func (d *Donor) cleanUpInterrupted() error {
 	d.opts.Logger.Warn("an earlier backup was interrupted", "tool", record.Tool, "killed", killed)
 
 	if record.StopsApplier {
-		d.opts.Threads.RecordStopped(threads.Donor, threads.Set{Applier: true})
+		d.opts.Replication.RecordStopped(replication.Donor, replication.Set{Applier: true})
 	}
 	return d.removeRecord()
 }

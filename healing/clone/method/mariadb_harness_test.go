@@ -23,9 +23,9 @@ import (
 	"resilver/healing/clone/donor"
 	"resilver/healing/clone/method"
 	"resilver/healing/clone/tool"
+	"resilver/healing/node/replication"
+	"resilver/healing/node/replication/replicationtest"
 	"resilver/healing/node/sandbox"
-	"resilver/healing/node/threads"
-	"resilver/healing/node/threads/threadstest"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/proc"
@@ -150,7 +150,7 @@ type (
 
 // testDonor is a real donor with a fake view of its server.
 type testDonor struct {
-	threadstest.Unused
+	replicationtest.Unused
 	*donor.Donor
 	t       *testing.T
 	state   string
@@ -182,7 +182,7 @@ func (d *testDonor) DecodeFileNames(ctx context.Context, names []string) ([]stri
 
 // Observe shows the SQL thread as a killed tool leaves it.
 func (d *testDonor) Observe(context.Context) state.Observation {
-	return threadstest.Replica(threads.Set{Receiver: true})
+	return replicationtest.Replica(replication.Set{Receiver: true})
 }
 
 // newTestDonor returns a donor for the server. change, if not nil, adjusts its options.
@@ -197,7 +197,7 @@ func newTestDonor(t *testing.T, live serverInfo, change func(*options)) *testDon
 	if change != nil {
 		change(&o)
 	}
-	o.Threads = threadstest.Owner(d, o.StateDir)
+	o.Replication = replicationtest.Reconciler(d, o.StateDir)
 	var err error
 	if d.Donor, err = donor.New(o); err != nil {
 		t.Fatal(err)

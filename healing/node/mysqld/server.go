@@ -33,7 +33,6 @@ type Server interface {
 
 	AccessState(ctx context.Context) (mysql.AccessState, error)
 	Blockers(ctx context.Context) ([]mysql.Blocker, error)
-	QuiesceApplier(ctx context.Context, willStop func() error) error
 	TakeOffline(ctx context.Context, before mysql.AccessState) (WriteBlock, error)
 	RestoreAccess(ctx context.Context, before mysql.AccessState) error
 	BringOnline(ctx context.Context, before mysql.Persisted, wasOffline bool) error
@@ -48,9 +47,6 @@ type Server interface {
 	OffersTLS(ctx context.Context, source mysql.SourceConfig) (bool, error)
 	ApplierWork(ctx context.Context) (mysql.ApplierWork, error)
 	InjectEmptyTransactions(ctx context.Context, set string) error
-	Attach(ctx context.Context, source mysql.SourceConfig) error
-	StartReplica(ctx context.Context) error
-	Reconnect(ctx context.Context) error
 
 	// RepairBlocker returns why rows cannot be repaired on this server, or "" if they can.
 	RepairBlocker(ctx context.Context) (string, error)
@@ -72,7 +68,6 @@ type Flashbacker interface {
 	// SetReadOnly leaves a server writable that was made so with SET GLOBAL, unless force is true.
 	SetReadOnly(ctx context.Context, force bool) error
 	PersistOfflineModeLive(ctx context.Context, save func(before mysql.Persisted) error) error
-	ResetSource(ctx context.Context) error
 }
 
 // Repairer is the set of operations that a row repair performs on the live server. See [mysql.Server].

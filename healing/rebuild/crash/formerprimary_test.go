@@ -14,10 +14,10 @@ import (
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
-	"resilver/healing/node/threads"
+	"resilver/healing/node/replication"
+	"resilver/healing/node/replication/replicationtest"
 	"resilver/healing/rebuild/preflight"
 	"resilver/healing/rows/archive"
-	"resilver/healing/topology/replication"
 	"resilver/watchdog"
 	"resilver/watchdog/model"
 	"resilver/watchdog/model/modeltest"
@@ -254,7 +254,7 @@ func (s serverClient) SetReadOnly(context.Context, bool) error {
 	return call(s.rpcClient, "CloseToWriters")
 }
 
-func (s serverClient) StopReceiver(context.Context) error { return errors.New("not modelled") }
+func (s serverClient) StopReceiver(context.Context) error { return call(s.rpcClient, "StopReceiver") }
 
 func (s serverClient) StopApplier(context.Context) error { return call(s.rpcClient, "StopApplier") }
 
@@ -266,24 +266,37 @@ func (s serverClient) RefetchRelayLogs(context.Context, string, func(context.Con
 	return errors.New("not modelled")
 }
 
-// newRemediator returns the real remediator, which points a former primary to its new source.
-func newRemediator(client *rpcClient, opts *preflight.Options, owner *threads.Owner) *replication.Remediator {
+func (s serverClient) SetSourcePassword(context.Context, mysql.SourceConfig) error {
+	return errors.New("not modelled")
+}
+
+func (s serverClient) SetSemiSyncReplica(context.Context, bool) error {
+	return errors.New("not modelled")
+}
+
+func (s serverClient) DisableSemiSyncReplica(context.Context) error {
+	return errors.New("not modelled")
+}
+
+// newReconciler returns the real reconciler, which points a former primary to its new source. The model has no role
+// changes, so the reconciler only has work while it holds the threads.
+func newReconciler(client *rpcClient, opts *preflight.Options) *replication.Reconciler {
 	server := serverClient{client}
-	cluster := clusterClient{client}
-	return &replication.Remediator{
-		Server:              server,
-		Peers:               opts.Peers,
-		WithCredentials:     opts.WithPassword,
-		Threads:             owner,
-		Logger:              opts.Logger,
-		Primary:             func() string { return cluster.View().PrimaryElsewhere() },
-		RestoreClientAccess: opts.RestoreClientAccess,
-		Promoting:           func(string) bool { return false },
-		AddHiddenErrant:     opts.AddHiddenErrant,
-		Source: func(ctx context.Context, primary *model.PeerState) (mysql.SourceConfig, error) {
-			return opts.NextSource(ctx, server.Observe(ctx), primary, cluster.View())
-		},
+	o := replicationtest.Options(server, opts.StateDir)
+	o.Node, o.Logger, o.Rejoiner, o.PeerState = opts.Node, opts.Logger, opts, opts.Peers.State
+	o.View = clusterClient{client}.View
+	o.Primary = func() *state.PrimaryRecord { return o.View().Primary }
+	o.Standing = func(*state.Observation) replication.Standing {
+		rebuild := client.healer.Progress()
+		return replication.Standing{Rebuilding: rebuild.ChangesServer(), OutOfService: rebuild.OutOfService()}
 	}
+	o.LastObservation = func() state.Observation {
+		if !client.holdsThreads() || client.healer.Running() != nil {
+			return state.Observation{}
+		}
+		return server.Observe(context.Background())
+	}
+	return replication.New(o)
 }
 
 // threadHoldTimeout is how long a sidecar keeps running to end its holds on the replication threads.
@@ -291,7 +304,7 @@ const threadHoldTimeout = partitionDuration + time.Minute
 
 // holdsThreads reports whether a source change or a start of the threads is still to be completed.
 func (p *rpcClient) holdsThreads() bool {
-	return p.remediator.Threads.Holders() != state.ThreadHolders{}
+	return p.replication.Holders() != state.ThreadHolders{}
 }
 
 // rejoin makes one attempt, as the watchdog loop would, to make this node a replica of the primary.
@@ -330,7 +343,7 @@ func (p *rpcClient) rejoin() error {
 
 	var err error
 	if decision.Remedy == state.RemedyRepoint {
-		err = p.remediator.ReplicateFrom(ctx, primary)
+		err = p.replication.ReplicateFrom(ctx, primary)
 	} else {
 		_, err = p.healer.Begin(ctx, watchdog.RebuildPlan{
 			By:             "resilver",

@@ -193,7 +193,7 @@ func (h *harness) versionsOfFile(name string) (versions []string) {
 }
 
 // allowedFiles matches the files that may remain after a rebuild.
-var allowedFiles = regexp.MustCompile(`^(/state/(lock|last\.json|journal\.reserve)` +
+var allowedFiles = regexp.MustCompile(`^(/state/(lock|last\.json|source\.json|journal\.reserve)` +
 	`|/(mysql|logs)(/\.resilver|\.resilver)/(old/[^/]+(\.json|/resilver\.(no-start|repair))|repairs/[^/]+\.sql|old/[^/]+\.archive/(manifest\.json|\d\d-binlog\.\d+))` +
 	`|/far(/\.resilver/old/[^/]+)?/t\.ibd|/logs/\.resilver/old/found-[^/]+/binlog\.state` + // some recordings add binlog.state during a swap
 	`|/(mysql|logs)((/\.resilver|\.resilver)/old/[^/]+)?/(ibdata1|rows|resilver\.repair|mysql\.ibd|gtids|source|auto\.cnf|binlog\.\d+|binlog\.index))$`)

@@ -311,10 +311,10 @@ func (m *fakeMysqld) SourceConfig() (mysql.SourceConfig, error) {
 	return *m.source, nil
 }
 
-// CloseToClients sets offline_mode, stops the receiver and takes the global read lock. It refuses if the server was
+// CloseToClients sets offline_mode and takes the global read lock. It refuses if the receiver runs, or the server was
 // promoted since the sidecar last checked.
 func (m *fakeMysqld) CloseToClients(_ mysql.AccessState) error {
-	if !m.access.ReadOnly {
+	if !m.access.ReadOnly || m.access.ReceiverRunning {
 		return errors.New("somebody opened it again")
 	}
 
@@ -342,9 +342,6 @@ func (m *fakeMysqld) Reopen(before mysql.AccessState) error {
 	m.access.ReadOnly = m.access.ReadOnly && before.ReadOnly
 	m.access.SuperReadOnly = m.access.SuperReadOnly && before.SuperReadOnly
 	m.access.OfflineMode = m.access.OfflineMode && before.OfflineMode
-
-	restartReceiver := before.ReceiverRunning && m.access.ReadOnly
-	m.access.ReceiverRunning = m.source != nil && (m.access.ReceiverRunning || restartReceiver)
 	return nil
 }
 
@@ -376,6 +373,11 @@ func (m *fakeMysqld) Attach(source mysql.SourceConfig) error {
 		return mysql.ErrStatementTimeout // MySQL blocks until space is freed
 	}
 	return errors.Join(m.saveSource(), m.replicate())
+}
+
+func (m *fakeMysqld) StopReceiver() error {
+	m.access.ReceiverRunning = false
+	return nil
 }
 
 func (m *fakeMysqld) StartReplica() error {

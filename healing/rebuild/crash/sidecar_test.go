@@ -21,11 +21,9 @@ import (
 	"resilver/healing"
 	"resilver/healing/clone/method"
 	"resilver/healing/node/mysqld"
-	"resilver/healing/node/threads"
-	"resilver/healing/node/threads/threadstest"
+	"resilver/healing/node/replication"
 	"resilver/healing/rebuild"
 	"resilver/healing/rebuild/preflight"
-	"resilver/healing/topology/replication"
 	"resilver/watchdog"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
@@ -81,22 +79,20 @@ func sidecarMain(stateDir, order string) error {
 	}
 
 	opts := preflightOptions(client, stateDir, recorder, log)
-	owner := threadstest.Owner(serverClient{client}, stateDir)
-	healer, err := healing.New(rebuildOptions(client, opts, owner))
+	client.replication = newReconciler(client, &opts)
+	healer, err := healing.New(rebuildOptions(client, opts))
 	if err != nil {
 		return err
 	}
 	client.healer = healer
 	client.recorder = recorder
-	client.remediator = newRemediator(client, &opts, owner)
 
 	go func() { _ = recorder.Run(context.Background()) }()
-	go func() { _ = client.remediator.Run(context.Background()) }()
 	client.probe()
 	if err := healer.Resume(); err != nil {
 		return err
 	}
-	go func() { _ = owner.Run(context.Background()) }()
+	go func() { _ = client.replication.Run(context.Background()) }()
 	client.execute(os.Getenv("CRASH_RESUMED"))
 	client.waitUntilIdle()
 
@@ -139,9 +135,9 @@ func preflightOptions(client *rpcClient, stateDir string, recorder *mysqld.Recor
 }
 
 // rebuildOptions configures a healer that reaches the cluster through the harness, and reports every failpoint to it.
-func rebuildOptions(client *rpcClient, opts preflight.Options, owner *threads.Owner) rebuild.Options {
+func rebuildOptions(client *rpcClient, opts preflight.Options) rebuild.Options {
 	return rebuild.Options{
-		Threads:     owner,
+		Replication: client.replication,
 		Options:     opts,
 		ClusterName: "c",
 		Leases:      leasesClient{rpcClient: client},
@@ -224,7 +220,7 @@ type rpcClient struct {
 
 	healer       *healing.Healer
 	recorder     *mysqld.Recorder
-	remediator   *replication.Remediator
+	replication  *replication.Reconciler
 	cancelLease  context.CancelCauseFunc // cancels the context of the most recent lease
 	shuttingDown atomic.Bool
 }

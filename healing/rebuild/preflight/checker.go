@@ -132,6 +132,9 @@ func (c *factCollector) observeSelf() {
 	if !c.facts.Self.Reachable {
 		c.checkDownServer()
 	}
+	if settings := c.checker.removedSettings(); settings != nil {
+		c.facts.RemovedSource = settings.DelayAndFilters()
+	}
 	if c.checker.LastRestore != nil {
 		c.restore = c.checker.LastRestore()
 	}

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"resilver/healing/node/mysqld"
-	"resilver/healing/node/threads"
-	"resilver/healing/node/threads/threadstest"
+	"resilver/healing/node/replication"
+	"resilver/healing/node/replication/replicationtest"
 	"resilver/healing/rows/compare/comparetest"
 	"resilver/watchdog/model"
 	"resilver/watchdog/model/modeltest"
@@ -83,9 +83,9 @@ func newFakeCluster(t *testing.T, seed uint64) *fakeCluster {
 
 // start runs a new Scanner, as a restarted sidecar would, until ctx is cancelled.
 func (m *fakeCluster) start(ctx context.Context) *Scanner {
-	owner := threadstest.Owner(replicaThreads{fakeCluster: m}, m.dir)
+	owner := replicationtest.Reconciler(replicaThreads{fakeCluster: m}, m.dir)
 	go func() { _ = owner.Run(ctx) }()
-	s, err := New(Options{Node: "db2", Threads: owner, StateDir: m.dir, Settings: func() Settings { return locked(m, &m.set) }, DataID: func() string { return locked(m, &m.data) }, Idle: func() bool { return true },
+	s, err := New(Options{Node: "db2", Replication: owner, StateDir: m.dir, Settings: func() Settings { return locked(m, &m.set) }, DataID: func() string { return locked(m, &m.data) }, Idle: func() bool { return true },
 		Datadir:         func() string { return filepath.Join(m.dir, "data") },
 		LastObservation: func() state.Observation { return m.Observe(ctx) }, MaxReportAge: time.Hour, Cluster: m, Leases: m, Server: m, FetchChecksums: m.fetchChecksums, State: func(context.Context, string) (model.PeerState, error) { return model.PeerState{}, nil }, Logger: slog.New(slog.DiscardHandler),
 		AfterCrash: func() AfterCrash { return locked(m, &m.crash) },
@@ -262,11 +262,11 @@ func (m *fakeCluster) RestoreSuperReadOnly(context.Context) error { return nil }
 // replicaThreads is db2 as the owner of its threads sees it.
 type replicaThreads struct {
 	*fakeCluster
-	threadstest.Unused
+	replicationtest.Unused
 }
 
 func (r replicaThreads) Observe(context.Context) state.Observation {
-	return threadstest.Replica(threads.Set{Receiver: true, Applier: !locked(r.fakeCluster, &r.stopped)})
+	return replicationtest.Replica(replication.Set{Receiver: true, Applier: !locked(r.fakeCluster, &r.stopped)})
 }
 
 // ApplyUntil finds the replica ahead of the position on its first call.

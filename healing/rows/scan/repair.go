@@ -11,7 +11,7 @@ import (
 	"resilver/config/quote"
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/layout"
-	"resilver/healing/node/threads"
+	"resilver/healing/node/replication"
 	"resilver/healing/rows/compare"
 	"resilver/healing/rows/repair"
 	"resilver/watchdog/model"
@@ -101,7 +101,7 @@ func (d *difference) recordRepairError(a *diffAnalysis, err error) {
 		d.Transient = true
 
 	case errors.Is(err, model.ErrNoQuorum), errors.Is(err, mysql.ErrWrongPosition), errors.Is(err, errAcknowledges),
-		errors.Is(err, threads.ErrHeld), errors.Is(err, threads.ErrRelayLog), errors.Is(err, threads.ErrStoppedByOperator):
+		errors.Is(err, replication.ErrHeld), errors.Is(err, replication.ErrRelayLog), errors.Is(err, replication.ErrStoppedByOperator):
 		d.Reason, d.Hint = err.Error(), waitForRetry
 		d.Transient = true
 
@@ -209,10 +209,10 @@ func (s *Scanner) repairUnderLease(ctx context.Context, primary string, d *diffe
 }
 
 // replaceRows overwrites this replica's differing rows with the primary's, except for rows that also differ on other
-// replicas. It first locks the replication threads (a threads.Hold), so that nothing else stops or starts them. A
+// replicas. It first locks the replication threads (a replication.Hold), so that nothing else stops or starts them. A
 // failover revokes that lock, which cancels the repair.
 func (s *Scanner) replaceRows(ctx context.Context, primary, id string, area datadir.StagingArea, lease model.Lease, d *difference, a *diffAnalysis) (model.RepairSummary, error) {
-	hold, err := s.opts.Threads.Take(threads.Scan)
+	hold, err := s.opts.Replication.Take(replication.Scan)
 	if err != nil {
 		return model.RepairSummary{}, err
 	}
@@ -371,7 +371,7 @@ func (s *Scanner) finishInterruptedRepair(ctx context.Context) error {
 	}
 
 	if applierStopped {
-		s.opts.Threads.RecordStopped(threads.Scan, threads.Both)
+		s.opts.Replication.RecordStopped(replication.Scan, replication.Both)
 	}
 	return s.cleanUp(ctx, area)
 }

@@ -14,7 +14,7 @@ import (
 	"resilver/config/quote"
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/mysqld"
-	"resilver/healing/node/threads"
+	"resilver/healing/node/replication"
 	"resilver/healing/rows/repair"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
@@ -58,7 +58,7 @@ type Options struct {
 	Cluster         model.Cluster
 	Leases          model.Leases
 	Server          Server
-	Threads         *threads.Owner
+	Replication     *replication.Reconciler
 	// FetchChecksums requests checksums or rows from a node.
 	FetchChecksums func(ctx context.Context, node string, request model.ChecksumRequest) (model.Checksums, error)
 	// State requests a node's current state.
@@ -115,7 +115,7 @@ type progress struct {
 func New(opts Options) (*Scanner, error) {
 	if opts.Node == "" || opts.StateDir == "" || opts.Settings == nil || opts.DataID == nil || opts.Datadir == nil ||
 		opts.Idle == nil || opts.LastObservation == nil || opts.Cluster == nil || opts.Leases == nil || opts.Server == nil ||
-		opts.Threads == nil || opts.FetchChecksums == nil || opts.State == nil || opts.Logger == nil {
+		opts.Replication == nil || opts.FetchChecksums == nil || opts.State == nil || opts.Logger == nil {
 		return nil, errors.New("scan: a required dependency is missing")
 	}
 	if opts.Failpoint == nil {

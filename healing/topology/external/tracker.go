@@ -24,9 +24,13 @@ const passTimeout = time.Minute
 // Server is the local mysqld; see mysql.Server.
 type Server interface {
 	Observe(ctx context.Context) state.Observation
-	StartExternalReplication(ctx context.Context) error
-	StopReplica(ctx context.Context) error
-	ResetSource(ctx context.Context) error
+}
+
+// Hold changes the server's channel; see replication.Hold.
+type Hold interface {
+	Start(ctx context.Context) error
+	Stop(ctx context.Context) error
+	RemoveSource(ctx context.Context) error
 }
 
 // Consensus reads the Raft state; see consensus.Node.
@@ -46,7 +50,7 @@ type Options struct {
 	// ObserveOnly reports whether policy.mode is observe.
 	ObserveOnly func() bool
 	// Exclusively runs a function while no role change is changing the server.
-	Exclusively  func(ctx context.Context, do func(context.Context) error) error
+	Exclusively  func(ctx context.Context, do func(Hold) error) error
 	TriggerProbe func()
 	Logger       *slog.Logger
 }
@@ -207,11 +211,11 @@ func (t *Tracker) trackChannel(ctx context.Context, obs *state.Observation, src 
 		return t.save(now)
 	}
 
-	restore := t.opts.Server.StopReplica
+	restore := Hold.Stop
 	if before.Started {
-		restore = t.opts.Server.StartExternalReplication
+		restore = Hold.Start
 	}
-	if err := t.opts.Exclusively(ctx, restore); err != nil {
+	if err := t.opts.Exclusively(ctx, func(hold Hold) error { return restore(hold, ctx) }); err != nil {
 		return fmt.Errorf("restore the state of the channel from %s: %w", now.address(), err)
 	}
 
@@ -227,13 +231,13 @@ func (t *Tracker) detach(ctx context.Context) error {
 		return fmt.Errorf("confirm the primary: %w", err)
 	}
 
-	return t.opts.Exclusively(ctx, func(ctx context.Context) error {
+	return t.opts.Exclusively(ctx, func(hold Hold) error {
 		channel := t.current()
 		obs := t.opts.Server.Observe(ctx)
 		if !t.mayDetach() || !channel.matches(obs.Source()) {
 			return nil
 		}
-		if err := t.opts.Server.StopReplica(ctx); err != nil {
+		if err := hold.Stop(ctx); err != nil {
 			return err
 		}
 
@@ -257,7 +261,7 @@ func (t *Tracker) detach(ctx context.Context) error {
 		t.opts.Logger.Warn("removing the external source of this former primary; set it up again on the new primary",
 			"source", channel.address(), "channel", channel.Name, "position", channel.Final.coordinates(), "gtids", obs.Executed)
 		defer t.opts.TriggerProbe()
-		return t.opts.Server.ResetSource(ctx)
+		return hold.RemoveSource(ctx)
 	})
 }
 

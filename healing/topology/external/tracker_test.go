@@ -40,7 +40,7 @@ func newFakeNode(t *testing.T) *fakeNode {
 		Consensus:    n,
 		View:         func() state.View { return n.view },
 		ObserveOnly:  func() bool { return n.observeOnly },
-		Exclusively:  func(ctx context.Context, do func(context.Context) error) error { return do(ctx) },
+		Exclusively:  func(_ context.Context, do func(Hold) error) error { return do(n) },
 		TriggerProbe: func() {},
 		Logger:       slog.New(slog.DiscardHandler),
 	})
@@ -50,12 +50,12 @@ func newFakeNode(t *testing.T) *fakeNode {
 func (n *fakeNode) Primary() *state.PrimaryRecord     { return n.consensus.Primary }
 func (n *fakeNode) State() model.ConsensusState       { return n.consensus }
 func (n *fakeNode) ReadBarrier(context.Context) error { return n.quorumErr }
-func (n *fakeNode) StartExternalReplication(context.Context) error {
+func (n *fakeNode) Start(context.Context) error {
 	n.setThreads(state.ThreadRunning)
 	return nil
 }
-func (n *fakeNode) StopReplica(context.Context) error { n.setThreads(state.ThreadStopped); return nil }
-func (n *fakeNode) ResetSource(context.Context) error { n.obs.Sources = nil; return nil }
+func (n *fakeNode) Stop(context.Context) error         { n.setThreads(state.ThreadStopped); return nil }
+func (n *fakeNode) RemoveSource(context.Context) error { n.obs.Sources = nil; return nil }
 
 func (n *fakeNode) Observe(context.Context) state.Observation {
 	obs := n.obs

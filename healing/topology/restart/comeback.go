@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"resilver/healing/node/threads"
+	"resilver/healing/node/replication"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -150,17 +150,11 @@ func (m *Manager) startReplication(ctx context.Context) error {
 		}
 
 		if j.Acknowledges && m.opts.Leases.State().Primary.ManagedSemiSync() == nil {
-			wasOff, err := server.EnableSemiSyncReplica(ctx)
-			if err == nil && wasOff {
-				err = m.opts.Threads.RestartReceiver(ctx, threads.Reconnect, nil)
-			}
-			if err != nil {
-				return err
-			}
+			m.opts.Replication.RestoreSemiSync()
 		}
 
 		if m.hold.Err() != nil { // a role change took control of the threads and has ended, perhaps before mysqld stopped
-			m.hold = m.opts.Threads.Adopt(threads.Restart, j.threads())
+			m.hold = m.opts.Replication.Adopt(replication.Restart, j.threads())
 		}
 		return m.hold.Release(ctx) // this starts the threads
 	})

@@ -12,7 +12,7 @@ import (
 
 	"resilver/config"
 	"resilver/healing/node/mysqld"
-	"resilver/healing/node/threads"
+	"resilver/healing/node/replication"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
@@ -40,7 +40,7 @@ type Options struct {
 	Files        *statedir.Dir
 	Leases       model.Leases
 	Role         Role
-	Threads      *threads.Owner
+	Replication  *replication.Reconciler
 	Config       func() *config.Config
 	View         func() state.View
 	MaxReportAge time.Duration
@@ -79,9 +79,9 @@ type job struct {
 // Manager restarts this node's mysqld. It implements [model.Restarter].
 type Manager struct {
 	opts     Options
-	accepted chan model.Lease // hands a restart that has begun to Run
-	checking chan struct{}    // held during the safety checks, which run the mysqld binary
-	hold     *threads.Hold    // of the running or last restart; only Run uses it
+	accepted chan model.Lease  // hands a restart that has begun to Run
+	checking chan struct{}     // held during the safety checks, which run the mysqld binary
+	hold     *replication.Hold // of the running or last restart; only Run uses it
 	job      *statedir.File[job]
 
 	mu          sync.Mutex
@@ -100,7 +100,7 @@ func New(opts Options) *Manager {
 	if j := m.current(); j.Running() {
 		if j.Phase != model.RestartDraining {
 			// mysqld may be about to stop. Take control of the threads, so that nothing starts the I/O thread yet.
-			m.hold = opts.Threads.Adopt(threads.Restart, j.threads())
+			m.hold = opts.Replication.Adopt(replication.Restart, j.threads())
 		}
 		m.accepted <- nil
 	}
@@ -252,7 +252,9 @@ func (m *Manager) BeginRestart(ctx context.Context, req model.RestartRequest) (m
 }
 
 // threads returns the replication threads that must run after the restart.
-func (j job) threads() threads.Set { return threads.Set{Receiver: j.Receiving, Applier: j.Applying} }
+func (j job) threads() replication.Set {
+	return replication.Set{Receiver: j.Receiving, Applier: j.Applying}
+}
 
 // rememberReplication records whether the replica is replicating and acknowledging semi-sync commits, so that the
 // restart can wait for the same afterwards.
@@ -311,7 +313,7 @@ func (m *Manager) carryOut(ctx context.Context, lease model.Lease) {
 
 	leftDown := err != nil && m.current().Phase == model.RestartRestarting && !m.opts.Server.Observe(ctx).Reachable
 	if leftDown {
-		m.opts.Threads.Forget(threads.Restart) // the operator decides how mysqld starts
+		m.opts.Replication.ForgetIntent() // the operator decides how mysqld starts
 	}
 	m.releaseLease(ctx, lease)
 	m.updateOrWarn(func(j *job) {

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"resilver/healing/node/mysqld"
+	"resilver/healing/node/replication"
 	"resilver/healing/node/service"
-	"resilver/healing/node/threads"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -166,8 +166,8 @@ func (m *Manager) mustApplyRelayLog() bool {
 // holdThreads takes exclusive control of the replication threads (m.hold), and records which of them should be running.
 // Those are started again however the restart ends. A switchover or failover can take that control away.
 func (m *Manager) holdThreads(ctx context.Context) error {
-	err := threads.RetryWhileHeld(ctx, func() (err error) {
-		m.hold, err = m.opts.Threads.Take(threads.Restart)
+	err := replication.RetryWhileHeld(ctx, func() (err error) {
+		m.hold, err = m.opts.Replication.Take(replication.Restart)
 		return err
 	})
 	if err != nil {
@@ -180,12 +180,12 @@ func (m *Manager) holdThreads(ctx context.Context) error {
 	if !obs.Reachable {
 		return errors.New("it does not respond: " + obs.Err)
 	}
-	wanted := m.opts.Threads.WantedRunning(&obs)
+	wanted := m.opts.Replication.WantedRunning(&obs)
 	m.updateOrWarn(func(j *job) {
 		j.Receiving, j.Applying = wanted.Receiver, wanted.Applier
-		j.Replicating = j.Replicating && wanted == threads.Both
+		j.Replicating = j.Replicating && wanted == replication.Both
 	})
-	return m.hold.WillStop(m.current().threads())
+	return m.hold.Keep(m.current().threads())
 }
 
 // recheck is the last step before mysqld is stopped. It confirms that this node is still a replica, and that the

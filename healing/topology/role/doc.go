@@ -1,8 +1,8 @@
 // Package role keeps the local mysqld in the role that the cluster has recorded for it. It performs switchovers and
-// failovers, makes the primary writable, repoints replicas, and runs the node.on_role hook. Package promotion ranks
-// the candidates, and package fence enforces the primary lease. This package may import those two, config, package threads,
-// which owns the replication threads, and the subpackages of watchdog. It reaches its mysqld, Raft and the other
-// sidecars through the interfaces in [Options].
+// failovers, makes the primary writable, and runs the node.on_role hook. Package promotion ranks the candidates, package
+// fence enforces the primary lease, and package replication repoints the replicas. This package may import those three,
+// config, and the subpackages of watchdog. It reaches its mysqld, Raft and the other sidecars through the interfaces in
+// [Options].
 //
 // # Terms
 //
@@ -35,7 +35,7 @@
 //     drains the clients (drain.go). It then sets mysqld read-only, and waits until the candidate has applied
 //     everything. Any failure makes it writable again.
 //  3. It records the candidate as the primary, at [state.StagePromoting]. From here on there is no rollback.
-//  4. The other nodes repoint themselves (repoint.go). The candidate makes its server writable, and records
+//  4. The other nodes repoint themselves. The candidate makes its server writable, and records
 //     [state.StageDone] (writable.go).
 //
 // The old primary cannot write because its own sidecar has set it read-only before proposing the candidate.
@@ -49,7 +49,7 @@
 //  1. When no reachable sidecar has had a response from the primary for one TTL, a coordinator records
 //     [state.StageLeaseExpiring]. Sidecars now refuse to renew the lease. Replicas stop their receivers, so they
 //     acknowledge no more commits and their GTID sets are final. (A MariaDB replica with a stopped applier is an
-//     exception; see package threads.) A primary that returns now aborts the failover.
+//     exception; see package replication.) A primary that returns now aborts the failover.
 //  2. The candidate is the best eligible replica in the order of package promotion, unless an operator names one.
 //     It applies its relay log, and fetches what it lacks from a more advanced replica.
 //  3. Once it has caught up and the old primary is fenced, a coordinator records it as the primary, at
@@ -76,7 +76,7 @@
 //
 // # Other files
 //
-// restore.go fences the primary and stops the replicas for a restore, which package rebuild coordinates.
+// restore.go fences the primary for a restore, which package rebuild coordinates.
 //
 // restart.go checks a restarted primary, and promotes a replica if the primary has lost transactions or keeps
 // crashing. dataloss.go, stale.go and diverged.go determine what a failover would lose. readiness.go forecasts whether one would succeed.
@@ -86,6 +86,8 @@
 //
 // semisync_primary.go and semisync_replica.go connect package semisync. semisync_eligibility.go says whether this replica
 // should acknowledge, and semisync_leave.go takes it out for healing.
+//
+// repoint.go connects package replication.
 //
 // shutdown.go hands the role over before a planned stop of mysqld.
 //

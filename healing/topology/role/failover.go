@@ -76,11 +76,11 @@ func (r *Reconciler) monitorPrimary(ctx context.Context) {
 // will then try to give up its role, but needs a replica with a running SQL thread to promote. The thread is restarted
 // only if resilver itself has stopped it, for a checksum scan or to donate a clone.
 func (r *Reconciler) prepareForStepDown(ctx context.Context, record *state.PrimaryRecord) {
-	if record.CurrentLease() == nil || !r.opts.Threads.Stopped().Applier {
+	if record.CurrentLease() == nil || !r.opts.Replication.Stopped().Applier {
 		return
 	}
 	if primary := r.opts.View().Nodes[record.Node]; primary.ReportedState().Impairment().ID != "" {
-		r.opts.Threads.PrepareFailover(ctx)
+		r.opts.Replication.PrepareFailover(ctx)
 	}
 }
 
@@ -194,7 +194,7 @@ func (r *Reconciler) FailOver(ctx context.Context, req model.SwitchoverRequest) 
 		result = plan.result()
 		failing := model.Failing(result.Guards)
 		notDeadYet := len(failing) > 0 && failing[0].ID == guardDead
-		if !req.DryRun && !notDeadYet && r.opts.Threads.PrepareFailover(ctx) {
+		if !req.DryRun && !notDeadYet && r.opts.Replication.PrepareFailover(ctx) {
 			continue
 		}
 
@@ -396,7 +396,7 @@ func (r *Reconciler) FailoverStatus(ctx context.Context) (status model.FailoverS
 		status.Candidacy.SettingsUnknown = err != nil
 		status.Candidacy.ApplierBlocked = r.applierBlocked(ctx, &status.Observation)
 		status.Candidacy.Logins = *r.logins.Load()
-		status.WillRepoint = r.wouldRepoint(&status.Observation)
+		status.WillRepoint = r.opts.Replication.WouldRepoint(&status.Observation)
 		status.Candidacy.Skipped = r.skippedPosition(ctx, &status.Observation)
 	}
 	return status, nil
@@ -407,7 +407,7 @@ func (r *Reconciler) FailoverStatus(ctx context.Context) (status model.FailoverS
 func (r *Reconciler) disableOldEvents(ctx context.Context, record *state.PrimaryRecord) error {
 	switchedOver := record.RoleChange.From == r.opts.Node && record.LastFailover() == nil
 	if !switchedOver {
-		if err := r.opts.Server.SetEventsEnabled(ctx, r.eventsLease(record).Events, false); err != nil {
+		if err := r.opts.Server.SetEventsEnabled(ctx, r.saved.eventsLease(record).Events, false); err != nil {
 			if obs := r.opts.Server.Observe(ctx); mysql.IsInterrupted(err) || !obs.Reachable || !canAlterEvents(&obs) {
 				return err
 			}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"resilver/healing/node/threads"
+	"resilver/healing/node/replication"
 	"resilver/healing/topology/promotion"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
@@ -211,7 +211,7 @@ func (p *failoverPlan) nodesToPrompt() (names []string) {
 // mustStopReceiver reports whether a replica has yet to stop receiving from the old primary.
 func (p *failoverPlan) mustStopReceiver(replica *promotion.Candidate) bool {
 	obs := &replica.Observation
-	return replica.UnreachableReason == "" && receivesFrom(p.record.ServerUUID, obs) && threads.CanStopReceiver(obs)
+	return replica.UnreachableReason == "" && replication.ReceivesFrom(p.record.ServerUUID, obs) && replication.CanStopReceiver(obs)
 }
 
 // anyReceiverMustStop reports whether any replica has yet to stop its I/O thread. Such a replica may still receive
@@ -219,10 +219,10 @@ func (p *failoverPlan) mustStopReceiver(replica *promotion.Candidate) bool {
 func (p *failoverPlan) anyReceiverMustStop() bool { return p.ranking.First(p.mustStopReceiver) != nil }
 
 // receiverLeftRunning reports whether the I/O thread of any replica is still connected or connecting to the old
-// primary. A failover leaves that thread running if it cannot be stopped safely; see threads.CanStopReceiver.
+// primary. A failover leaves that thread running if it cannot be stopped safely; see replication.CanStopReceiver.
 func (p *failoverPlan) receiverLeftRunning() bool {
 	return p.ranking.Reachable().First(func(replica *promotion.Candidate) bool {
-		return receivesFrom(p.record.ServerUUID, &replica.Observation)
+		return replication.ReceivesFrom(p.record.ServerUUID, &replica.Observation)
 	}) != nil
 }
 

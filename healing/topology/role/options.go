@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"time"
 
-	"resilver/healing/node/threads"
+	"resilver/healing/node/replication"
 	"resilver/healing/topology/fence"
 	"resilver/healing/topology/semisync"
 	"resilver/watchdog/drain"
@@ -36,13 +36,7 @@ type Server interface {
 	SetWritable(ctx context.Context, semiSync map[string]string, precondition func() error) error
 	SetEventsEnabled(ctx context.Context, events []state.Event, run bool) error
 	StartScheduler(ctx context.Context) error
-	EnableSemiSyncReplica(ctx context.Context) (changed bool, err error)
-
-	SetSemiSyncReplica(ctx context.Context, on bool) error
-	DisableSemiSyncReplica(ctx context.Context) error
 	LoadSemiSyncPlugins(ctx context.Context, oldNames bool) error
-	StopReplica(ctx context.Context) error
-	ResetSource(ctx context.Context) error
 	ResetPersistedWritable(ctx context.Context) ([]string, error)
 }
 
@@ -57,12 +51,6 @@ type ServiceManager interface {
 	Exited(ctx context.Context) bool
 	MayHaveLostRows(started time.Time) bool
 	Process(ctx context.Context, obs state.Observation) (proc.Identity, error)
-}
-
-// Repointer changes the local server's replication source; see package replication.
-type Repointer interface {
-	PrepareRepoint(ctx context.Context, next string) error
-	Repoint(ctx context.Context, primary string, options model.RepointOptions) error
 }
 
 // Consensus stores the primary record in Raft; see consensus.Node.
@@ -100,8 +88,7 @@ type Options struct {
 	Priority       int // node.priority
 	Server         Server
 	ServiceManager ServiceManager
-	Threads        *threads.Owner
-	Repointer      Repointer
+	Replication    *replication.Reconciler
 	Consensus      Consensus
 	Peers          Peers
 	VirtualIP      VirtualIP

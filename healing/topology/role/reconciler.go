@@ -22,20 +22,18 @@ type Reconciler struct {
 	semiSync     *semisync.Controller
 
 	// actionLock is a semaphore, held while changing the local server. It guards the fields of this group.
-	actionLock       chan struct{}
-	saved            PersistentState
-	lastActionAt     time.Time         // observations from before this time are out of date
-	lastWritableObs  state.Observation // the last observation in which the server was writable
-	restartTimer     restartTimer
-	precheck         leasePrecheck
-	renegotiateAfter time.Time // before then, a receiver without semi-sync may still be negotiating it
-	refetchAfter     time.Time // before then, no reconnect that discards the relay log is tried again
-	reconnectDue     bool      // restoreSemiSyncReplica has changed the setting, which has not taken effect yet
-	pluginError      error     // of the last attempt to load the semi-sync plugins
-	pluginsFailedAt  time.Time
+	actionLock      chan struct{}
+	saved           PersistentState
+	lastActionAt    time.Time         // observations from before this time are out of date
+	lastWritableObs state.Observation // the last observation in which the server was writable
+	restartTimer    restartTimer
+	precheck        leasePrecheck
+	pluginError     error // of the last attempt to load the semi-sync plugins
+	pluginsFailedAt time.Time
 
 	savedSnapshot atomic.Pointer[PersistentState] // copy of saved, for readers without actionLock
 	busy          atomic.Bool
+	demotion      atomic.Int32
 	healers       atomic.Int32 // callers of LeaveSemiSync that have not rejoined
 	history       primaryHistory
 	applier       applierWatch
@@ -98,7 +96,7 @@ func (r *Reconciler) Notify(obs state.Observation) {
 	}
 }
 
-// Busy reports whether the Reconciler is changing the local server's role or replication right now. Probe results must
+// Busy reports whether the Reconciler is changing the local server's role right now. Probe results must
 // be ignored meanwhile.
 func (r *Reconciler) Busy() bool { return r.busy.Load() }
 
@@ -143,10 +141,6 @@ const (
 // background it watches for a failed primary, which may be this node, and starts a failover. It also runs the semi-sync
 // controller. It returns when ctx is cancelled.
 func (r *Reconciler) Run(ctx context.Context) error {
-	r.actionLock <- struct{}{}
-	r.adoptLegacyStoppedThreads()
-	<-r.actionLock
-
 	var monitor sync.WaitGroup
 	defer monitor.Wait()
 	monitor.Go(func() { r.monitorPrimary(ctx) })

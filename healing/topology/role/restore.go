@@ -6,22 +6,16 @@ import (
 	"fmt"
 	"slices"
 
-	"resilver/healing/node/threads"
 	"resilver/watchdog/state"
 )
 
 // This file is a node's part in a restore, which another node's rebuild coordinates. The primary fences itself and
-// records that. The replicas then stop receiving. They stay stopped until they are rebuilt, or the restore is aborted.
+// records that. Package replication then stops the replicas until they are rebuilt, or the restore is aborted.
 
 // nextRestoreTask returns what this node has to do while the record is at [state.StageRestoring].
 func (r *Reconciler) nextRestoreTask(record *state.PrimaryRecord, obs *state.Observation) task {
-	fenced := record.Restoring().Fenced
-	switch {
-	case record.Node == r.opts.Node && (!fenced || obs.Writable()):
+	if record.Node == r.opts.Node && (!record.Restoring().Fenced || obs.Writable()) {
 		return taskFenceForRestore
-	case record.Node != r.opts.Node && fenced && !r.opts.OutOfService():
-		// Not earlier: commits that wait for an acknowledgement would keep the primary from becoming read-only.
-		return r.stopReceiverTask(obs)
 	}
 	return taskNone
 }
@@ -34,14 +28,6 @@ func (r *Reconciler) restoreCondition() *state.Condition {
 		return nil
 	}
 	return new(record.RoleChange.Condition())
-}
-
-// stopReceiverTask returns taskStopReceiver if this replica's I/O thread runs, and can be stopped.
-func (r *Reconciler) stopReceiverTask(obs *state.Observation) task {
-	if src := obs.Source(); src != nil && src.Receiver.Running != state.ThreadStopped && threads.CanStopReceiver(obs) {
-		return taskStopReceiver
-	}
-	return taskNone
 }
 
 // fenceForRestore stops all writes on this primary, and records that.

@@ -128,13 +128,12 @@ func (r *Reconciler) statusWithoutProbe(ctx context.Context, epoch uint64) (mode
 			}
 		}
 
-		record := r.record()
-		if record.ManagedSemiSync() == nil || record.SemiSync.MustAcknowledge(r.opts.Node) {
-			return nil
-		}
-		status.Epoch = record.Epoch
-		status.OffWhenDisconnected = r.opts.Server.DisableSemiSyncReplica(ctx) == nil
-		return nil
+		return r.opts.Replication.BetweenPasses(ctx, func() {
+			if record := r.record(); record.ManagedSemiSync() != nil && !record.SemiSync.MustAcknowledge(r.opts.Node) {
+				status.Epoch = record.Epoch
+				status.OffWhenDisconnected = r.opts.Replication.DisableSemiSyncUnobserved(ctx) == nil
+			}
+		})
 	})
 	return status, err
 }

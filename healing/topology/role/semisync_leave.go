@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"resilver/healing/node/threads"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -24,8 +23,7 @@ const (
 
 // LeaveSemiSync makes this replica stop acknowledging commits, if resilver manages semi-sync, and otherwise returns at
 // once. A rebuild or repair must call it before stopping the I/O thread or discarding the relay log, and call rejoin
-// when it has finished. It fails with [model.ErrLastAcknowledger] if commits would block without this replica. It must
-// not be called inside [Reconciler.Exclusively].
+// when it has finished. It fails with [model.ErrLastAcknowledger] if commits would block without this replica.
 func (r *Reconciler) LeaveSemiSync(ctx context.Context) (rejoin func(), err error) {
 	r.healers.Add(1)
 	rejoin = sync.OnceFunc(func() { r.healers.Add(-1) })
@@ -46,17 +44,13 @@ func (r *Reconciler) LeaveSemiSync(ctx context.Context) (rejoin func(), err erro
 // acknowledged commits that the other replicas lack.
 func (r *Reconciler) leaveSemiSync(ctx context.Context) error {
 	err := retry.Until(ctx, leaveTimeout, roundInterval, func() (bool, error) {
-		err := r.withActionLock(ctx, func(ctx context.Context) error {
-			if err := r.confirmRecord(ctx); err != nil {
-				return err
-			}
-			record := r.record()
-			if err := r.checkNotReliedOn(record); err != nil {
-				return err
-			}
-			obs := r.opts.Server.Observe(ctx)
-			return r.configureReplicaSide(ctx, record, &obs)
-		})
+		err := r.confirmRecord(ctx)
+		if err == nil {
+			err = r.checkNotReliedOn(r.record())
+		}
+		if err == nil && r.opts.Server.Observe(ctx).Reachable {
+			err = r.opts.Replication.SyncSemiSync(ctx, true)
+		}
 		r.promptPrimary(ctx)
 		return err == nil, err
 	})
@@ -71,23 +65,12 @@ func (r *Reconciler) leaveSemiSync(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := r.opts.Threads.CheckNotLeavingSemiSync(ctx); err != nil {
+	if err := r.opts.Replication.CheckNotLeavingSemiSync(ctx); err != nil {
 		return fmt.Errorf("%w; wait until another replica has caught up", err)
 	}
 
-	_ = r.opts.Threads.FinishRestart(ctx, threads.SemiSync) // the I/O thread may start only after the rebuild or repair
-	return nil
-}
-
-// CheckRelayLogReleased returns nil if a quorum confirms that this replica's relay log may be discarded. It returns
-// [threads.ErrRelayLog] if that log may hold an acknowledged commit that no other replica has. It implements
-// [threads.Options.CheckReleased].
-func (r *Reconciler) CheckRelayLogReleased(ctx context.Context) error {
-	if err := r.confirmRecord(ctx); err != nil {
-		return err
-	}
-	if r.record().ManagedSemiSync().ReliesOnRelayLog(r.opts.Node) {
-		return threads.ErrRelayLog
+	if r.opts.Replication.Stopped().Receiver {
+		_ = r.opts.Replication.SyncSemiSync(ctx, true) // the I/O thread may start only after the rebuild or repair
 	}
 	return nil
 }

@@ -3,13 +3,12 @@ package role
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
 
 	"resilver/config/quote"
-	"resilver/healing/node/threads"
+	"resilver/healing/node/replication"
 	"resilver/healing/topology/semisync"
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
@@ -19,98 +18,12 @@ import (
 
 // This file is a replica's part of managed semi-sync. Package semisync describes the protocol.
 
-const (
-	// renegotiateBackoff is the pause between reconnects that fail to start semi-sync.
-	renegotiateBackoff = 10 * time.Second
-	// pluginBackoff is the pause after a failure to load the plugins.
-	pluginBackoff = 10 * time.Second
-)
-
-// replicaSideChange is what a replica must do to match the record.
-type replicaSideChange struct {
-	on        bool // the replica side should be on
-	set       bool // a variable has the wrong value
-	reconnect bool // the I/O thread must be restarted
-}
-
-// needed reports whether the replica must change a semi-sync variable or restart its I/O thread.
-func (c replicaSideChange) needed() bool { return c.set || c.reconnect }
-
-// planReplicaSide compares this replica's semi-sync state with the primary record, which says whether the replica must
-// acknowledge commits. It returns the change that makes them agree. It returns no change on the primary, during a
-// failover, while mysqld is unreachable, or if resilver does not manage semi-sync. The caller holds actionLock.
-func (r *Reconciler) planReplicaSide(record *state.PrimaryRecord, obs *state.Observation) replicaSideChange {
-	managed := record.ManagedSemiSync()
-	if managed == nil || record.Node == r.opts.Node || record.Stage() == state.StageLeaseExpiring || !obs.Reachable {
-		return replicaSideChange{}
-	}
-
-	server := obs.SemiSync
-	staysOff := r.semiSyncStaysOff(record, obs)
-	change := replicaSideChange{on: managed.MustAcknowledge(r.opts.Node) && server.HasPlugins() && !staysOff}
-	change.set = server.ReplicaEnabled != change.on || server.On && !obs.Writable()
-
-	src := obs.Source()
-	switch {
-	case src == nil, src.Receiver.Running == state.ThreadStopped, src.Receiver.WaitsForDiskSpace():
-	case threads.MustKeepReceiving(obs) && (change.on && managed.ReliesOnRelayLog(r.opts.Node) || time.Now().Before(r.refetchAfter)):
-	case !change.on:
-		change.reconnect = server.Replica
-	case !server.Replica && connectedTo(record.ServerUUID, obs):
-		change.reconnect = change.set || time.Now().After(r.renegotiateAfter)
-	}
-	return change
-}
-
-// connectedTo reports whether the observed replica's I/O thread is connected to the server with sourceUUID.
-func connectedTo(sourceUUID string, obs *state.Observation) bool {
-	src := obs.Source()
-	return src != nil && src.Receiver.Running == state.ThreadRunning && src.UUID == sourceUUID
-}
+// pluginBackoff is the pause after a failure to load the plugins.
+const pluginBackoff = 10 * time.Second
 
 // rebuildingOrRepairing reports whether a rebuild or repair controls the server's replication.
 func (r *Reconciler) rebuildingOrRepairing() bool {
 	return r.healers.Load() > 0 || r.opts.OutOfService()
-}
-
-// configureReplicaSide turns semi-sync on or off on this replica as the record says, and restarts the I/O thread if the
-// change needs that. If the restart would discard a relay log that must be kept, it is put off without an error. The
-// caller holds actionLock, and must have confirmed the record with a quorum.
-func (r *Reconciler) configureReplicaSide(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
-	change := r.planReplicaSide(record, obs)
-	switch {
-	case !change.needed():
-		return nil
-	case !change.reconnect:
-		return r.opts.Server.SetSemiSyncReplica(ctx, change.on)
-	}
-
-	defer r.markBusy()()
-	defer func() { r.lastActionAt = time.Now() }()
-
-	if change.on {
-		r.renegotiateAfter = time.Now().Add(renegotiateBackoff)
-	}
-	err := r.opts.Threads.RestartReceiver(ctx, threads.SemiSync, func(ctx context.Context) error {
-		r.opts.Failpoint("semi-sync-reconnect")
-		return r.opts.Server.SetSemiSyncReplica(ctx, change.on)
-	})
-	if errors.Is(err, threads.ErrRelayLog) {
-		r.refetchAfter = time.Now().Add(renegotiateBackoff)
-		r.opts.Logger.Debug("cannot reconnect to change semi-sync", "error", err)
-		return nil
-	}
-	if _, leftStopped := r.opts.Threads.Record(threads.SemiSync); leftStopped || err != nil {
-		return err
-	}
-
-	// The receiver reports that it is running a moment before it has negotiated semi-sync.
-	ctx = context.WithoutCancel(ctx)
-	_ = retry.Until(ctx, quickQueryTimeout, serverPollInterval, func() (bool, error) {
-		current := r.opts.Server.Observe(ctx)
-		return !current.Reachable || connectedTo(record.ServerUUID, &current) && current.SemiSync.Replica == change.on, nil
-	})
-	return nil
 }
 
 // SemiSyncStatus makes the semi-sync changes on this node that req asks for, and then returns the node's semi-sync
@@ -128,7 +41,6 @@ func (r *Reconciler) SemiSyncStatus(ctx context.Context, req model.SemiSyncReque
 		return r.statusWithoutProbe(ctx, req.Epoch)
 	}
 
-	// The lock ensures that no step which acts on an older record can enable semi-sync after this answer.
 	var obs state.Observation
 	err := r.withActionLock(ctx, func(ctx context.Context) error {
 		record, self, err := r.applySemiSyncRequest(ctx, req)
@@ -161,38 +73,30 @@ func (r *Reconciler) SemiSyncStatus(ctx context.Context, req model.SemiSyncReque
 func (r *Reconciler) applySemiSyncRequest(
 	ctx context.Context, req model.SemiSyncRequest,
 ) (*state.PrimaryRecord, model.PeerState, error) {
-	self := r.opts.Self(ctx)
-	if req.LoadPlugins && r.loadMissingPlugins(ctx, &self.Observation, req.OldNames) {
-		self = r.opts.Self(ctx)
+	record, self, err := r.readOwnState(ctx)
+	if err == nil && req.LoadPlugins && r.loadMissingPlugins(ctx, &self.Observation, req.OldNames) {
+		record, self, err = r.readOwnState(ctx)
 	}
 
-	record := r.record()
 	outdated := record == nil || record.Epoch < req.Epoch
-	if req.Epoch == 0 || !outdated && !r.replicaSideDue(record, &self.Observation) {
-		return record, self, nil
+	if err != nil || req.Epoch == 0 || !outdated && !r.opts.Replication.SemiSyncIsDue(&self.Observation) {
+		return record, self, err
 	}
 
 	if err := r.confirmRecord(ctx); err != nil {
 		return nil, self, err
 	}
-	record = r.record()
-	if obs := r.opts.Server.Observe(ctx); r.replicaSideDue(record, &obs) {
-		if err := r.configureReplicaSide(ctx, record, &obs); err != nil {
-			r.opts.Logger.Debug("cannot configure semi-sync on this replica", "error", err)
-		}
+	if r.opts.Replication.SemiSyncIsDue(&self.Observation) {
+		_ = r.opts.Replication.SyncSemiSync(ctx, false) // it logs the errors
 	}
-	return record, r.opts.Self(ctx), nil
+	return r.readOwnState(ctx)
 }
 
-// replicaSideDue reports whether semi-sync should now be turned on or off on this replica, to match the primary record.
-// It returns false while a rebuild or repair forbids the change.
-func (r *Reconciler) replicaSideDue(record *state.PrimaryRecord, obs *state.Observation) bool {
-	change := r.planReplicaSide(record, obs)
-
-	// A rebuild takes a node out of service well before it stops mysqld. The node is then of no use to a failover, so
-	// it may turn semi-sync off, but not on.
-	mayChange := r.healers.Load() == 0 && !(change.on && r.opts.OutOfService())
-	return change.needed() && mayChange
+// readOwnState returns the primary record and this node's state. No step that acts on an older record can turn semi-sync on
+// afterwards.
+func (r *Reconciler) readOwnState(ctx context.Context) (record *state.PrimaryRecord, self model.PeerState, err error) {
+	err = r.opts.Replication.BetweenPasses(ctx, func() { record, self = r.record(), r.opts.Self(ctx) })
+	return record, self, err
 }
 
 // loadMissingPlugins loads the semi-sync plugins if the server lacks them, and reports whether it has done so. oldNames
@@ -280,9 +184,9 @@ func (r *Reconciler) describeReplicaSide(
 
 	status.ServerStart = state.StampOf(obs.StartedAt)
 	status.Off = !obs.MayAcknowledge()
-	status.Connected = connectedTo(record.ServerUUID, obs)
+	status.Connected = replication.ConnectedTo(record.ServerUUID, obs)
 	status.Acknowledging = status.Connected && obs.SemiSync.Replica
-	status.MustRefetch = threads.MustKeepReceiving(obs) && (!obs.SemiSync.Replica || obs.Source().BothStopped())
+	status.MustRefetch = replication.MustKeepReceiving(obs) && (!obs.SemiSync.Replica || obs.Source().BothStopped())
 
 	active := record.SemiSync != nil && record.SemiSync.MustAcknowledge(r.opts.Node)
 	notApplying := r.whyNotApplying(ctx, self, active)

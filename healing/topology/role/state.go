@@ -1,7 +1,7 @@
 package role
 
 import (
-	"resilver/healing/node/threads"
+	"resilver/healing/node/replication"
 	"resilver/watchdog/state"
 )
 
@@ -22,9 +22,6 @@ type PersistentState struct {
 	// Promoting is set from just before a role change makes the server writable until that change is done. If an
 	// operator chooses another primary meanwhile, the promotion must be undone.
 	Promoting bool `json:"opens,omitempty"`
-	// RepointedEpoch identifies the last role change for which this replica was repointed. If it replicates from the
-	// old primary again later, that chain is deliberate and is left alone.
-	RepointedEpoch uint64 `json:"followed,omitempty"`
 	// MayRunEvents is set at a promotion, or when this node stops being the primary, until its scheduled events are disabled.
 	MayRunEvents bool `json:"may_run_events,omitempty"`
 
@@ -35,42 +32,13 @@ type PersistentState struct {
 	HandoverEpoch uint64 `json:"hands_over,omitempty"`
 	// Diverged is set if this replica was ahead of a writable primary; see noteDivergence.
 	Diverged bool `json:"diverged,omitempty"`
-	// SemiSyncConfiguredFor is the start time of the mysqld that has the semi-sync replica setting which the last
-	// role change requires.
-	SemiSyncConfiguredFor state.Stamp `json:"acknowledges,omitzero"`
-	// SemiSyncOffForSource is the address of a source from which this replica could not be repointed. resilver has turned
-	// semi-sync off because of that. It is no UUID, because MariaDB does not identify a source that is unreachable.
-	SemiSyncOffForSource string `json:"semi_sync_off_for_source,omitempty"`
 
-	legacyHolds
+	replication.LegacyState
 }
 
 // mayRunEvents reports whether a node that is not the primary may still have the events of one enabled.
 func (s PersistentState) mayRunEvents() bool {
 	return s.MayRunEvents || s.WasWritable || s.ManualReadOnly
-}
-
-// legacyHolds is how earlier releases recorded the threads that they had stopped.
-type legacyHolds struct {
-	ReceiverStopped   bool `json:"stopped,omitempty"`      // by a role change
-	ApplierWasRunning bool `json:"applied,omitempty"`      // at that time
-	Reconnecting      bool `json:"reconnecting,omitempty"` // to change semi-sync
-}
-
-// adoptLegacyStoppedThreads migrates state that an earlier release has saved. If that release had stopped replication
-// threads, it registers them with the [threads.Owner], which now keeps track of stopped threads. It then clears the old
-// fields. The caller holds actionLock.
-func (r *Reconciler) adoptLegacyStoppedThreads() {
-	saved := r.saved
-	switch {
-	case saved.ReceiverStopped:
-		r.opts.Threads.RecordStopped(threads.RoleChange, threads.Set{Receiver: true, Applier: saved.ApplierWasRunning})
-	case saved.Reconnecting:
-		r.opts.Threads.RecordStopped(threads.SemiSync, threads.Set{Receiver: true})
-	}
-
-	saved.legacyHolds = legacyHolds{}
-	r.save(saved)
 }
 
 // StateFromLastSeen builds a [PersistentState] for a sidecar that was upgraded from an older release. Those releases
@@ -108,9 +76,6 @@ func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Ob
 		if !saved.MayRunEvents || !canAlterEvents(obs) { // disabling the events needs ReleasedLease, which lists them
 			saved.ReleasedLease = nil
 		}
-		if record.ManagedSemiSync() != nil && !r.semiSyncStaysOff(record, obs) { // the record decides from now on
-			saved.SemiSyncOffForSource = ""
-		}
 	case obs.Writable():
 		if record != nil && record.Lease == nil {
 			r.startAsConfigured()
@@ -132,23 +97,6 @@ func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Ob
 	}
 
 	saved.Promoting = saved.Promoting && obs.Writable() && record != nil && record.Node != r.opts.Node
-
-	src := obs.Source()
-	promoted := record != nil && record.Node == r.opts.Node && obs.Writable()
-	if src == nil || promoted {
-		r.opts.Threads.Forget(threads.RoleChange)
-	}
-
-	sourceKnown := src != nil && src.UUID != ""
-	if record.Stage() != "" && sourceKnown && src.UUID != record.RoleChange.FromServer {
-		// The server's source is not the old primary, so it counts as repointed. The exception is an old primary that
-		// still replicates from a server outside the cluster. It is repointed once resilver has removed that source.
-		hasExternalSource := obs.ServerUUID == record.RoleChange.FromServer && !r.opts.View().IsClusterNode(src)
-		if !hasExternalSource {
-			saved.RepointedEpoch = record.RoleChange.StartEpoch
-		}
-	}
-
 	r.save(saved)
 }
 

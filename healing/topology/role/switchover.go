@@ -163,6 +163,8 @@ func (r *Reconciler) runSwitchover(
 
 	clearBusy := r.markBusy() // from here on the health check fails
 	defer clearBusy()
+	r.demotion.Store(int32(demoting))
+	defer r.demotion.Store(int32(notDemoting))
 	r.awaitMarkedDown(ctx, facts.drainTimeout)
 	downtimeStart := time.Now()
 	demoted, err := r.demote(ctx, forcedStepDown)
@@ -318,7 +320,8 @@ func (r *Reconciler) finishSwitchover(
 		if record.Stage() == "" || record.Node == r.opts.Node { // an operator has chosen another primary
 			return 0, model.ErrStateChanged
 		}
-		return 0, r.repoint(ctx, record, facts.primaryStatus().Observation.StartedAt, model.RepointOptions{})
+		r.demotion.Store(int32(handedOver))
+		return 0, r.opts.Replication.Sync(ctx)
 	})
 
 	for _, node := range facts.nodes {
@@ -355,9 +358,9 @@ func (r *Reconciler) SwitchoverStatus(ctx context.Context, candidate string) (st
 	}
 
 	status.Candidacy = r.candidacy(ctx)
-	status.WillRepoint = r.wouldRepoint(&status.Observation) && !r.opts.OutOfService()
+	status.WillRepoint = r.opts.Replication.WouldRepoint(&status.Observation) && !r.opts.OutOfService()
 	if status.WillRepoint && candidate != r.opts.Node {
-		if err := r.opts.Repointer.PrepareRepoint(ctx, candidate); err != nil {
+		if err := r.opts.Replication.PrepareRepoint(ctx, candidate); err != nil {
 			status.RepointBlocker = state.OneLine(err.Error())
 		}
 	}

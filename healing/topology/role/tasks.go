@@ -4,14 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"slices"
 	"time"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
-// task is the next thing that a node has to do to match the record.
+// task is the next thing that a node has to do to match the record, apart from its replication.
 type task int
 
 const (
@@ -20,11 +19,7 @@ const (
 	taskPromote              // recorded primary: become writable and complete the role change
 	taskRestoreWritable      // recorded primary: become writable after a restart or fencing
 	taskUndoPromotion        // candidate: become read-only, because an operator has chosen another primary
-	taskRepoint              // replica or old primary: replicate from the recorded primary
-	taskRestoreSemiSync      // replica: enable semi-sync again after a restart or a late repoint
-	taskManagedSemiSync      // replica: start or stop acknowledging commits, as recorded
 	taskFence                // old primary: stop writes, because it is being failed over or was replaced
-	taskStopReceiver         // replica: stop receiving from a primary that is being failed over
 	taskDisableEvents        // old primary: disable its scheduled events after a failover
 	taskFenceForRestore      // old primary: stop writes, and record that
 )
@@ -51,19 +46,10 @@ func (r *Reconciler) nextTask(record *state.PrimaryRecord, obs *state.Observatio
 		return taskFence
 	case !obs.Reachable, r.opts.OutOfService():
 		return taskNone
-	case otherIsPrimary && r.opts.Consensus.State().Restore.Replaces(r.opts.Node):
-		return r.stopReceiverTask(obs) // only a rebuild can make it a replica again
-	case failingOver:
-		if otherIsPrimary && r.mustTakeReceiver(record, obs) {
-			return taskStopReceiver
-		}
+	case failingOver, otherIsPrimary && r.opts.Consensus.State().Restore.Replaces(r.opts.Node):
 		return taskNone
 	case otherIsPrimary:
-		next := r.nextReplicaTask(record, obs)
-		if next == taskNone && r.replicaSideDue(record, obs) {
-			return taskManagedSemiSync
-		}
-		return next
+		return r.nextReplicaTask(record, obs)
 	case isPrimary && record.Stage() == state.StagePromoting:
 		return taskPromote
 	case restorable && r.mayRestoreWritable(record, obs):
@@ -90,39 +76,23 @@ func (r *Reconciler) mayRestoreWritable(record *state.PrimaryRecord, obs *state.
 // nextReplicaTask returns what a reachable server has to do next while the primary record names another node, or
 // taskNone.
 func (r *Reconciler) nextReplicaTask(record *state.PrimaryRecord, obs *state.Observation) task {
-	change := record.RoleChange
 	switch {
 	case r.saved.Promoting && obs.Writable():
 		return taskUndoPromotion
-	case record.Stage() == state.StageDemoting:
-		return taskNone
-	case obs.Source() != nil && obs.Source().Receiver.WaitsForDiskSpace(): // it cannot be stopped until there is space
-		return taskNone
-	case r.opts.Threads.HeldForRoleChange():
-		return taskRepoint
-	case r.saved.SemiSyncOffForSource != "" && record.SemiSync == nil && !obs.Writable() && connectedTo(record.ServerUUID, obs):
-		return taskRestoreSemiSync
-	case !record.PromotedByResilver(), obs.Writable():
-		return taskNone
-	case r.saved.mayRunEvents() && canAlterEvents(obs) && r.eventsLease(record) != nil:
+	case record.Stage() != state.StageDemoting && record.PromotedByResilver() && !obs.Writable() && r.saved.mustDisableEvents(record, obs):
 		return taskDisableEvents
-	case len(obs.Sources) == 0 && !obs.MadeReadOnly && r.opts.ServiceManager.MayHaveLostRows(obs.StartedAt):
-		// This former primary may have lost rows in a crash. Leave it to the watchdog loop, which checks for a crash.
-		return taskNone
-	case change.AbortReason == "" && r.saved.RepointedEpoch != change.StartEpoch && needsRepoint(change, r.asIfResumed(obs)):
-		return taskRepoint
-	}
-
-	needsSemiSync := slices.Contains(change.SemiSyncReplicas, r.opts.Node) && obs.Source() != nil && !r.semiSyncStaysOff(record, obs)
-	if needsSemiSync && !state.SameStart(r.saved.SemiSyncConfiguredFor.Time, obs.StartedAt) {
-		return taskRestoreSemiSync
 	}
 	return taskNone
 }
 
+// mustDisableEvents reports whether this former primary may still run its scheduled events.
+func (s PersistentState) mustDisableEvents(record *state.PrimaryRecord, obs *state.Observation) bool {
+	return s.mayRunEvents() && canAlterEvents(obs) && s.eventsLease(record) != nil
+}
+
 // eventsLease returns the lease that lists the primary's scheduled events, or nil. Without a lease there is no failover.
-func (r *Reconciler) eventsLease(record *state.PrimaryRecord) *state.PrimaryLease {
-	return cmp.Or(record.Lease, r.saved.ReleasedLease)
+func (s PersistentState) eventsLease(record *state.PrimaryRecord) *state.PrimaryLease {
+	return cmp.Or(record.Lease, s.ReleasedLease)
 }
 
 // canAlterEvents is false for MySQL under super_read_only, which runs no event either.
@@ -148,7 +118,7 @@ func (r *Reconciler) reportWaiting(pendingTask task, record *state.PrimaryRecord
 		condition.ID = state.Fenced
 	case pendingTask == taskRestoreWritable:
 		condition.ID = state.AwaitingQuorum
-	case pendingTask == taskStopReceiver && record.ChangeInProgress(), pendingTask == taskFenceForRestore:
+	case pendingTask == taskFenceForRestore:
 		condition = record.RoleChange.Condition()
 	case pendingTask == taskAbort, pendingTask == taskPromote:
 		condition = record.RoleChange.Condition()
@@ -156,7 +126,6 @@ func (r *Reconciler) reportWaiting(pendingTask task, record *state.PrimaryRecord
 			condition.Object = r.opts.Node
 		}
 	default:
-		// The watchdog loop reports a replica that was not repointed.
 		r.waitingFor.Store(nil)
 		return
 	}
@@ -167,8 +136,8 @@ func (r *Reconciler) reportWaiting(pendingTask task, record *state.PrimaryRecord
 	r.waitingFor.Store(&condition)
 }
 
-// Reconcile takes the next step that brings this node's server into its recorded role, without waiting for the next
-// probe. If that promotes the server, it returns how long after the call the server became writable, and otherwise 0.
+// Reconcile takes the next step that brings this node's server into its recorded role, and has its replication follow,
+// without waiting for the next probe. If that promotes the server, it returns how long after the call the server became writable, and otherwise 0.
 // It implements [model.Peer].
 func (r *Reconciler) Reconcile(ctx context.Context) (writableAfter time.Duration, err error) {
 	start := time.Now()
@@ -214,15 +183,6 @@ func (r *Reconciler) reconcile(ctx context.Context, prompted bool) (writableAt t
 		err = r.restoreWritableIfSafe(ctx, record, &obs)
 	case pending == taskUndoPromotion:
 		err = r.undoPromotion(ctx)
-	case pending == taskRepoint:
-		defer r.markBusy()()
-		err = r.repointOrGiveUp(ctx, record, &obs)
-	case pending == taskRestoreSemiSync:
-		err = r.restoreSemiSyncReplica(ctx, &obs)
-	case pending == taskManagedSemiSync:
-		err = r.configureReplicaSide(ctx, record, &obs)
-	case pending == taskStopReceiver:
-		err = r.opts.Threads.StopForFailover(ctx)
 	case pending == taskFenceForRestore:
 		err = r.fenceForRestore(ctx, record, &obs)
 	case pending == taskDisableEvents:
@@ -236,6 +196,12 @@ func (r *Reconciler) reconcile(ctx context.Context, prompted bool) (writableAt t
 		pending = taskNone
 	}
 	r.reportWaiting(pending, record, obs.Writable() || !writableAt.IsZero(), err)
+
+	if prompted && err == nil && quorumErr == nil && record != nil && obs.Reachable {
+		if syncErr := r.opts.Replication.Sync(ctx); record.Node != r.opts.Node {
+			err = syncErr
+		}
+	}
 	return writableAt, err
 }
 

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"resilver/config/quote"
-	"resilver/healing/node/threads"
+	"resilver/healing/node/replication"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
@@ -85,7 +85,6 @@ func (r *Reconciler) promote(
 		saved.Async = change.SemiSync == nil
 		saved.Promoting = false
 		r.save(saved)
-		r.opts.Threads.Forget(threads.RoleChange)
 	}
 
 	r.opts.TriggerProbe()
@@ -178,7 +177,7 @@ func (r *Reconciler) activatePrimary(
 	r.opts.Failpoint("switch-opened")
 
 	if len(obs.Sources) > 0 {
-		err = r.opts.Threads.RunWithSeizedHold(ctx, threads.RoleChange, r.opts.Server.ResetSource)
+		err = r.needForRoleChange(ctx, (*replication.Hold).RemoveSource)
 	}
 	return record, writableAt, err
 }
@@ -189,10 +188,6 @@ func (r *Reconciler) activatePrimary(
 // happens. Either the sidecar that runs the failover is told that this server may be writable, or this check sees the
 // failover and the server stays read-only.
 func (r *Reconciler) setServerWritable(ctx context.Context, semiSync map[string]string) error {
-	saved := r.saved
-	saved.SemiSyncConfiguredFor = state.Stamp{} // must be configured again if it becomes a replica
-	r.save(saved)
-
 	if record := r.record(); record.ManagedSemiSync() != nil {
 		var err error
 		if semiSync, err = r.configureSemiSyncSource(ctx, record); err != nil {
@@ -219,7 +214,7 @@ func (r *Reconciler) prepareForWrites(ctx context.Context, change *state.RoleCha
 		return fmt.Errorf("wait for the transactions of %s: %w; if they never arrive, promote %[1]s manually and run `resilver accept --role-only %[3]s`", change.From, err, quote.Shell(change.From))
 	}
 	if len(obs.Sources) > 0 {
-		if err := r.opts.Threads.StopForPromotion(ctx); err != nil {
+		if err := r.needForRoleChange(ctx, (*replication.Hold).StopForPromotion); err != nil {
 			return err
 		}
 	}
@@ -247,7 +242,7 @@ func (r *Reconciler) restoreWritable(ctx context.Context, record *state.PrimaryR
 	defer r.markBusy()()
 	if len(obs.Sources) > 0 {
 		// A leftover source is configured, and replication has started with the server.
-		if err := r.opts.Threads.RunWithSeizedHold(ctx, threads.RoleChange, r.opts.Server.StopReplica); err != nil {
+		if err := r.needForRoleChange(ctx, (*replication.Hold).Stop); err != nil {
 			return err
 		}
 	}

@@ -3,7 +3,6 @@ package statedir
 import (
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 )
 
@@ -44,10 +43,14 @@ var (
 		consequence: "recovery actions may be missing from the history"})
 	RestartFile = register(Name{file: "restart.json",
 		consequence: "if a restart leaves mysqld stopped, start mysqld manually"})
+	RevokedSecretsFile = register(Name{file: "ended-secrets.json", removeIfEmpty: true,
+		consequence: "a revoked cluster secret may be accepted again after a restart"})
 	RoleFile = register(Name{file: "role.json", wait: SyncTimeout,
 		consequence: "a primary that was set read-only manually may become writable after its next restart"})
 	SessionsFile = register(Name{file: "sessions-ended.json",
 		consequence: "replicas may have to log in again"})
+	SourceFile = register(Name{file: "source.json", wait: ShortTimeout,
+		consequence: "a replica that misses a role change may keep replicating through the former primary"})
 	VerifiedSeriesFile = register(Name{file: "proven.json", wait: SyncTimeout,
 		consequence: "the drill must be repeated"})
 	VirtualIPFile = register(Name{file: "virtual-ip.json", wait: SyncTimeout,
@@ -60,10 +63,25 @@ var (
 
 const threadsLeftStopped = "replication threads may stay stopped after a restart of the sidecar; check `resilver status`"
 
-// registered begins with the files that their packages read and write directly. Only package initialization changes it.
-var registered = strings.Fields(`attach.secret backup.json closed.json copy.json ended-secrets.json events.json events.log
-	events.log.1 fence.json fence.lease first-start.json gossip.key hold.json journal.json journal.reserve last.json lock
-	mysql.password scan.json source-account.secret starts-closed.env supervise.sock wiped.json`)
+// registered begins with the files that their packages read and write directly, grouped by why they are not a [File].
+// Only package initialization changes it. The files in raft/, such as removed.json, belong to package consensus.
+var registered = []string{
+	// Not JSON.
+	"attach.secret", "events.log", "events.log.1", "fence.lease", "gossip.key", "lock", "mysql.password",
+	"starts-closed.env", "supervise.sock",
+	// Several processes read and change them, so a copy in memory would go stale.
+	"fence.json", "first-start.json", "hold.json",
+	// The journal: it is renamed from one of these names to another, which works on a full disk.
+	"copy.json", "journal.json", "journal.reserve",
+	// A change must not apply unless it is on disk; a File keeps it after a failed write.
+	"backup.json", "closed.json", "wiped.json",
+	// The value in memory has fields that JSON omits, and changes far more often than it is saved.
+	"last.json", "scan.json",
+	// It is written only after events.log, in the same queue, and its modification time is a heartbeat.
+	"events.json",
+	// A File logs decoding errors, which may quote the password.
+	"source-account.secret",
+}
 
 func register(name Name) Name {
 	registered = append(registered, name.file)

@@ -94,6 +94,9 @@ func (h *Host) Suspend(d time.Duration) {
 // SetClockOffset steps the wall clock, so that it is ahead of the true time by offset.
 func (h *Host) SetClockOffset(offset time.Duration) { h.clock.offset = offset }
 
+// ClockOffset returns how far the wall clock is ahead of the true time.
+func (h *Host) ClockOffset() time.Duration { return h.clock.offset }
+
 // sinceBoot returns CLOCK_BOOTTIME.
 func (h *Host) sinceBoot() time.Duration {
 	const kernelStart = 5 * time.Second

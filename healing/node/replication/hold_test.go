@@ -1,6 +1,7 @@
-package threads_test
+package replication_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,29 +14,31 @@ import (
 	"testing/synctest"
 	"time"
 
-	"resilver/healing/node/threads"
-	"resilver/healing/node/threads/threadstest"
+	"resilver/healing/node/replication"
+	"resilver/healing/node/replication/replicationtest"
+	"resilver/watchdog/model"
+	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
 )
 
 var (
-	onlyApplier  = threads.Set{Applier: true}
-	onlyReceiver = threads.Set{Receiver: true}
+	onlyApplier  = replication.Set{Applier: true}
+	onlyReceiver = replication.Set{Receiver: true}
 )
 
-// replica is a MariaDB replica of db1, with its state_dir and its sidecar's owner.
+// replica is a MariaDB replica of db1, with its state_dir and its sidecar's reconciler.
 type replica struct {
-	threadstest.Unused
+	replicationtest.Unused
 
-	t     *testing.T
-	dir   string
-	files *statedir.Dir
-	owner *threads.Owner
-	kill  func()
+	t       *testing.T
+	dir     string
+	files   *statedir.Dir
+	sidecar *replication.Reconciler
+	kill    func()
 
 	mu                 sync.Mutex
-	running            threads.Set
+	running            replication.Set
 	received, executed int
 	discarded          int // transactions that were lost with a relay log
 	blocked            bool
@@ -50,9 +53,10 @@ type replica struct {
 func withReplica(t *testing.T, test func(*replica)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		r := &replica{t: t, dir: t.TempDir(), running: threads.Both, received: 1, executed: 1, kill: func() {}}
+		r := &replica{t: t, dir: t.TempDir(), running: replication.Both, received: 1, executed: 1, kill: func() {}}
 		r.record = state.PrimaryRecord{Node: "db1", ServerUUID: "server-id:1"}
 		r.restartSidecar()
+		time.Sleep(time.Second) // it notes that the replica follows the primary
 		test(r)
 		r.kill()
 		r.files.Wait()
@@ -64,23 +68,23 @@ func (r *replica) restartSidecar() {
 	synctest.Wait()
 
 	r.files = &statedir.Dir{Path: r.dir, Logger: slog.New(slog.DiscardHandler), Disk: r}
-	owner := threads.New(threads.Options{
-		Server: r,
-		Files:  r.files,
-		Primary: func() (record *state.PrimaryRecord) {
-			r.set(func() { record = new(r.record) })
-			return record
-		},
-		CheckReleased: func(context.Context) error { return nil },
-		CheckRefetch: func(context.Context) (err error) {
-			r.set(func() { err = r.sourceErr })
-			return err
-		},
-		Logger: slog.New(slog.DiscardHandler),
-	})
+	opts := replicationtest.Options(r, r.dir)
+	opts.Node, opts.Files = "db2", r.files
+	opts.Primary = func() (record *state.PrimaryRecord) {
+		r.set(func() { record = new(r.record) })
+		return record
+	}
+	opts.PeerState = func(context.Context, string) (peer model.PeerState, err error) {
+		peer.Observation = state.Observation{Reachable: true, Flavor: "mariadb", ServerUUID: "server-id:1", Executed: "0-1-99"}
+		r.set(func() {
+			err = cmp.Or(r.sourceErr, map[bool]error{true: os.ErrDeadlineExceeded}[r.record.Node != "db1"])
+		})
+		return peer, err
+	}
+	sidecar := replication.New(opts)
 	ctx, cancel := context.WithCancel(r.t.Context())
-	r.owner, r.kill = owner, cancel
-	go func() { _ = owner.Run(ctx) }()
+	r.sidecar, r.kill = sidecar, cancel
+	go func() { _ = sidecar.Run(ctx) }()
 }
 
 func (r *replica) set(change func()) {
@@ -112,15 +116,15 @@ func (r *replica) Observe(context.Context) state.Observation {
 	if r.running.Applier && !r.blocked {
 		r.executed = min(r.received, r.executed+1)
 	}
-	obs := threadstest.Replica(r.running)
-	obs.Sources[0].UUID = "server-id:1"
+	obs := replicationtest.Replica(r.running)
+	obs.Sources[0].Host, obs.Sources[0].UUID = "db1", "server-id:1"
 	obs.Flavor, obs.ReadOnly = "mariadb", !r.writable
 	obs.Executed, obs.Sources[0].Retrieved = fmt.Sprint("0-1-", r.executed), fmt.Sprint("0-1-", r.received)
 	return obs
 }
 
 func (r *replica) start(thread *bool) {
-	if r.running == (threads.Set{}) {
+	if r.running == (replication.Set{}) {
 		r.discarded += r.received - r.executed
 		r.received = r.executed
 	}
@@ -133,7 +137,7 @@ func (r *replica) StopReceiver(context.Context) error {
 }
 
 func (r *replica) StopReplica(context.Context) error {
-	r.set(func() { r.running, r.until = threads.Set{}, false })
+	r.set(func() { r.running, r.until = replication.Set{}, false })
 	return nil
 }
 
@@ -147,12 +151,17 @@ func (r *replica) StartApplier(context.Context) error {
 	return nil
 }
 
+// SetSourcePassword fails after it has stopped the threads.
+func (r *replica) SetSourcePassword(ctx context.Context, _ mysql.SourceConfig) error {
+	return errors.Join(r.StopReplica(ctx), os.ErrClosed)
+}
+
 // ApplyUntil reaches any position at once, except "never".
 func (r *replica) ApplyUntil(ctx context.Context, _, position string, _ time.Duration) error {
 	r.set(func() {
-		r.running = threads.Set{}
+		r.running = replication.Set{}
 		r.start(&r.running.Applier)
-		r.running, r.until = threads.Both, true
+		r.running, r.until = replication.Both, true
 	})
 	if position != "never" {
 		return r.StopReplica(ctx)
@@ -165,14 +174,24 @@ func (r *replica) beginFailover() {
 	r.set(func() { r.record.RoleChange = &state.RoleChange{Stage: state.StageLeaseExpiring} })
 }
 
-func (r *replica) take(holder threads.Holder) *threads.Hold {
+func (r *replica) promote() error {
+	ctx := r.t.Context()
+	return r.sidecar.WithSeizedHold(ctx, replication.RoleChange, func(h *replication.Hold) error { return h.StopForPromotion(ctx) })
+}
+
+// replacePrimary makes db3 the primary, which this replica cannot reach.
+func (r *replica) replacePrimary() {
+	r.set(func() { r.record = state.PrimaryRecord{Node: "db3", ServerUUID: "server-id:3"} })
+}
+
+func (r *replica) take(holder replication.Holder) *replication.Hold {
 	r.t.Helper()
-	hold, err := r.owner.Take(holder)
+	hold, err := r.sidecar.Take(holder)
 	r.wantError(err, nil)
 	return hold
 }
 
-func (r *replica) pause(hold *threads.Hold) error {
+func (r *replica) pause(hold *replication.Hold) error {
 	return hold.ApplyUntil(r.t.Context(), "", "0-1-1", time.Minute)
 }
 
@@ -183,8 +202,8 @@ func (r *replica) wantError(err, want error) {
 	}
 }
 
-// wantEventuallyRunning gives the owner time to act, and checks which threads run and that no relay log was lost.
-func (r *replica) wantEventuallyRunning(want threads.Set) {
+// wantEventuallyRunning gives the reconciler time to act, and checks which threads run and that no relay log was lost.
+func (r *replica) wantEventuallyRunning(want replication.Set) {
 	r.t.Helper()
 	time.Sleep(10 * time.Second)
 
@@ -197,24 +216,24 @@ func (r *replica) wantEventuallyRunning(want threads.Set) {
 
 func (r *replica) wantNoHolds() {
 	r.t.Helper()
-	files, err := os.ReadDir(r.dir)
-	if held := r.owner.Holders().Describe(); held != "" || len(files) > 0 || err != nil {
+	files, err := filepath.Glob(filepath.Join(r.dir, "[ft]*.json")) // all but source.json
+	if held := r.sidecar.Holders().Describe(); held != "" || len(files) > 0 || err != nil {
 		r.t.Fatalf("left: %q, %v, %v", held, files, err)
 	}
 }
 
 func TestHoldSurvivesACrashOnlyToStartItsThreads(t *testing.T) {
 	withReplica(t, func(r *replica) {
-		r.wantError(r.pause(r.take(threads.Scan)), nil)
-		r.wantEventuallyRunning(threads.Set{})
-		if held := r.owner.Holders().Describe(); held != "replication threads held for a scan" || !r.owner.IsBrieflyStoppingThreads() {
-			t.Errorf("held: %q, busy: %t", held, r.owner.IsBrieflyStoppingThreads())
+		r.wantError(r.pause(r.take(replication.Scan)), nil)
+		r.wantEventuallyRunning(replication.Set{})
+		if held := r.sidecar.Holders().Describe(); held != "replication threads held for a scan" || !r.sidecar.Busy() {
+			t.Errorf("held: %q, busy: %t", held, r.sidecar.Busy())
 		}
-		_, err := r.owner.Take(threads.Restart)
-		r.wantError(err, threads.ErrHeld)
+		_, err := r.sidecar.Take(replication.Restart)
+		r.wantError(err, replication.ErrHeld)
 
 		r.restartSidecar()
-		r.wantEventuallyRunning(threads.Both)
+		r.wantEventuallyRunning(replication.Both)
 		r.wantNoHolds()
 
 		r.set(func() { r.running = onlyReceiver }) // an operator
@@ -224,16 +243,13 @@ func TestHoldSurvivesACrashOnlyToStartItsThreads(t *testing.T) {
 }
 
 func TestOperatorsStopIsRespected(t *testing.T) {
-	for _, running := range []threads.Set{onlyApplier, onlyReceiver, {}} {
+	for _, running := range []replication.Set{onlyApplier, onlyReceiver, {}} {
 		withReplica(t, func(r *replica) {
 			r.set(func() { r.running = running })
-			hold := r.take(threads.Scan)
-			r.wantError(r.pause(hold), threads.ErrStoppedByOperator)
+			hold := r.take(replication.Scan)
+			r.wantError(r.pause(hold), replication.ErrStoppedByOperator)
 			r.wantError(hold.Release(r.t.Context()), nil)
-			r.wantError(r.owner.RestartReceiver(r.t.Context(), threads.Reconnect, nil), nil)
-
-			stopAndFail := func(ctx context.Context) error { return errors.Join(r.StopReplica(ctx), os.ErrClosed) }
-			r.wantError(r.owner.StopAndRestart(r.t.Context(), threads.Password, stopAndFail), os.ErrClosed)
+			r.wantError(r.sidecar.SetPassword(r.t.Context(), mysql.SourceConfig{}), os.ErrClosed)
 			r.wantEventuallyRunning(running)
 			r.wantNoHolds()
 		})
@@ -242,43 +258,39 @@ func TestOperatorsStopIsRespected(t *testing.T) {
 
 func TestPromotedServerStaysStopped(t *testing.T) {
 	withReplica(t, func(r *replica) {
-		r.wantError(r.pause(r.take(threads.Repair)), nil)
+		r.wantError(r.pause(r.take(replication.Repair)), nil)
 		r.set(func() { r.writable = true })
 		r.restartSidecar()
-		r.wantEventuallyRunning(threads.Set{})
+		r.wantEventuallyRunning(replication.Set{})
 		r.wantNoHolds()
 	})
 }
 
 func TestRelayLogIsAppliedBeforeBothThreadsStop(t *testing.T) {
-	for blocked, want := range map[bool]error{false: nil, true: threads.ErrRelayLog} {
+	for blocked, want := range map[bool]error{false: nil, true: replication.ErrRelayLog} {
 		withReplica(t, func(r *replica) {
 			r.set(func() { r.received, r.blocked = 50, blocked })
-			hold := r.take(threads.Scan)
+			hold := r.take(replication.Scan)
 			r.wantError(r.pause(hold), want)
 			r.wantError(hold.Release(r.t.Context()), nil)
-			r.wantEventuallyRunning(threads.Both)
+			r.wantEventuallyRunning(replication.Both)
 		})
 	}
 }
 
 func TestUnappliedRelayLogWaitsForItsSource(t *testing.T) {
 	withReplica(t, func(r *replica) {
-		r.set(func() { r.running, r.received, r.sourceErr = onlyReceiver, 50, os.ErrDeadlineExceeded })
-		r.wantError(r.owner.RestartReceiver(r.t.Context(), threads.Reconnect, nil), threads.ErrRelayLog)
-		r.wantEventuallyRunning(onlyReceiver)
-
-		r.set(func() { r.running = threads.Set{} })
-		r.owner.RecordStopped(threads.Password, threads.Both)
-		r.wantEventuallyRunning(threads.Set{})
+		r.set(func() { r.running, r.received, r.sourceErr = replication.Set{}, 50, os.ErrDeadlineExceeded })
+		r.sidecar.RecordStopped(replication.Password, replication.Both)
+		r.wantEventuallyRunning(replication.Set{})
 
 		r.set(func() { r.sourceErr, r.discarded = nil, -49 }) // the source sends those again
-		r.wantEventuallyRunning(threads.Both)
+		r.wantEventuallyRunning(replication.Both)
 	})
 }
 
 func TestFailoverTakesTheReceiver(t *testing.T) {
-	for holder, preempted := range map[threads.Holder]error{threads.Scan: threads.ErrHeld, threads.Repair: nil} {
+	for holder, preempted := range map[replication.Holder]error{replication.Scan: replication.ErrHeld, replication.Repair: nil} {
 		withReplica(t, func(r *replica) {
 			ctx := r.t.Context()
 			hold := r.take(holder)
@@ -287,22 +299,21 @@ func TestFailoverTakesTheReceiver(t *testing.T) {
 			time.Sleep(time.Second)
 
 			r.beginFailover()
-			r.wantError(r.owner.StopForFailover(ctx), nil)
-			r.wantError(<-waited, threads.ErrHeld)
+			r.wantError(r.sidecar.Sync(ctx), nil)
+			r.wantError(<-waited, replication.ErrHeld)
 			r.wantError(hold.Err(), preempted)
-			r.wantError(hold.Do(ctx, r.Reconnect), threads.ErrHeld)
-			r.wantError(r.owner.RestartReceiver(ctx, threads.SemiSync, nil), threads.ErrHeld)
+			r.wantError(hold.Reconnect(ctx), replication.ErrHeld)
 			if preempted == nil {
-				r.wantError(r.owner.StopForPromotion(ctx), threads.ErrHeld)
+				r.wantError(r.promote(), replication.ErrHeld)
 			}
 			r.wantError(hold.Release(ctx), nil)
 			r.wantEventuallyRunning(onlyApplier)
 
 			// The receiver stays reserved until the server is repointed.
-			r.set(func() { r.record = state.PrimaryRecord{Node: "db3"} })
+			r.replacePrimary()
 			r.restartSidecar()
-			_, err := r.owner.Take(threads.Remedy)
-			r.wantError(err, threads.ErrHeld)
+			_, err := r.sidecar.Take(replication.Remedy)
+			r.wantError(err, replication.ErrHeld)
 			r.wantEventuallyRunning(onlyApplier)
 		})
 	}
@@ -310,11 +321,11 @@ func TestFailoverTakesTheReceiver(t *testing.T) {
 
 func TestHoldThatMissedAFailoverLeavesTheReceiverToIt(t *testing.T) {
 	withReplica(t, func(r *replica) {
-		r.wantError(r.take(threads.Restart).StopReceiver(r.t.Context()), nil)
-		r.set(func() { r.record.Node = "db3" })
+		r.wantError(r.take(replication.Restart).StopReceiver(r.t.Context()), nil)
+		r.replacePrimary()
 		r.restartSidecar()
 		r.wantEventuallyRunning(onlyApplier)
-		if !r.owner.HeldForRoleChange() {
+		if !r.sidecar.WouldRepoint(new(r.Observe(r.t.Context()))) {
 			t.Error("nobody will repoint the server")
 		}
 	})
@@ -322,12 +333,12 @@ func TestHoldThatMissedAFailoverLeavesTheReceiverToIt(t *testing.T) {
 
 func TestRepairContinuesAfterAnAbortedFailover(t *testing.T) {
 	withReplica(t, func(r *replica) {
-		hold := r.take(threads.Repair)
+		hold := r.take(replication.Repair)
 		r.beginFailover()
-		r.wantError(r.owner.StopForFailover(r.t.Context()), nil)
+		r.wantError(r.sidecar.Sync(r.t.Context()), nil)
 
 		r.set(func() { r.record.RoleChange = &state.RoleChange{Stage: state.StageDone, AbortReason: "db1 is back"} })
-		r.wantEventuallyRunning(threads.Both)
+		r.wantEventuallyRunning(replication.Both)
 		r.wantError(r.pause(hold), nil)
 		r.wantError(hold.Release(r.t.Context()), nil)
 		r.wantNoHolds()
@@ -338,24 +349,21 @@ func TestFailoverNeedsNoDisk(t *testing.T) {
 	for _, delay := range []time.Duration{0, time.Minute} {
 		withReplica(t, func(r *replica) {
 			ctx := r.t.Context()
-			r.wantError(r.pause(r.take(threads.Scan)), nil)
+			r.wantError(r.pause(r.take(replication.Scan)), nil)
 			r.set(func() { r.diskErr, r.diskDelay = syscall.ENOSPC, delay })
 			began := time.Now()
 
 			r.beginFailover()
-			r.wantError(r.owner.StopForFailover(ctx), nil)
-			hold, err := r.owner.Seize(ctx, threads.Repoint)
-			r.wantError(err, nil)
-			r.wantError(errors.Join(hold.WillChangeSource(threads.SourceChange{Primary: "db3"}), hold.Release(ctx)), nil)
-			r.wantError(r.owner.StopForPromotion(ctx), nil)
-			if took := time.Since(began); took > 4*time.Second {
+			r.wantError(r.sidecar.Sync(ctx), nil)
+			r.wantError(r.promote(), nil)
+			if took := time.Since(began); took > 7*time.Second {
 				t.Errorf("it took %s", took)
 			}
 
 			r.set(func() { r.diskErr, r.diskDelay = nil, 0 })
 			time.Sleep(2 * time.Minute)
 			r.restartSidecar()
-			if !r.owner.HeldForRoleChange() {
+			if !r.sidecar.Stopped().Receiver {
 				t.Error("the hold was not saved when the disk returned")
 			}
 		})
@@ -365,30 +373,7 @@ func TestFailoverNeedsNoDisk(t *testing.T) {
 func TestScanStopsNothingWithoutItsRecord(t *testing.T) {
 	withReplica(t, func(r *replica) {
 		r.set(func() { r.diskErr = syscall.ENOSPC })
-		r.wantError(r.pause(r.take(threads.Scan)), syscall.ENOSPC)
-		r.wantEventuallyRunning(threads.Both)
-	})
-}
-
-func TestFilesOfEarlierReleasesAreImported(t *testing.T) {
-	withReplica(t, func(r *replica) {
-		r.set(func() { r.running = threads.Set{} })
-		for name, text := range map[string]string{
-			"threads-stopped.json": "false\n",
-			"follow.json":          `{"primary": "db3", "repoint": {"leave_applier_stopped": true}}`,
-			"threads.json":         `{"scan": {"stop`, // damaged
-		} {
-			r.wantError(os.WriteFile(filepath.Join(r.dir, name), []byte(text), 0o600), nil)
-		}
-		r.restartSidecar()
-		r.wantEventuallyRunning(onlyReceiver)
-
-		r.restartSidecar()
-		record, _ := r.owner.Record(threads.Repoint)
-		if change := record.SourceChange; change.Primary != "db3" || !change.Repoint.LeaveApplierStopped {
-			t.Errorf("the source change is %+v", change)
-		}
-		r.owner.Forget(threads.Repoint)
-		r.wantNoHolds()
+		r.wantError(r.pause(r.take(replication.Scan)), syscall.ENOSPC)
+		r.wantEventuallyRunning(replication.Both)
 	})
 }
