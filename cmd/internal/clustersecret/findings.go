@@ -53,7 +53,7 @@ func (r *Keyring) hasOtherSecret(p Peer) bool {
 	if peerSecrets == nil {
 		return true
 	}
-	return peerSecrets[0] != r.valid[0].id && !slices.Contains(r.revoked, peerSecrets[0])
+	return peerSecrets[0] != r.valid[0].id && !r.isRevoked(peerSecrets[0])
 }
 
 // exclusionFindings returns a failed check if this node is excluded from the cluster because of its cluster secret.
@@ -143,7 +143,7 @@ func (r *Keyring) fileFindings() (found findings) {
 			found.add(admin.Warn, "", replaceHint, "the new secret in %s is rejected: it %s", source, weakness)
 		}
 	}
-	if last := len(r.inFile) - 1; last >= 0 && slices.Contains(r.revoked, r.inFile[last].id) {
+	if last := len(r.inFile) - 1; last >= 0 && r.isRevoked(r.inFile[last].id) {
 		found.add(admin.Warn, "", replaceHint, "the last secret in %s is rejected: it was revoked", source)
 	}
 

@@ -5,6 +5,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -15,10 +16,6 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/sys/statedir"
 )
-
-// revokedFile, in state_dir, lists the fingerprints of the revoked secrets. The secret file may still contain those
-// secrets, so their revocation must survive a restart.
-const revokedFile = "ended-secrets.json"
 
 // Options configure a Keyring.
 type Options struct {
@@ -35,6 +32,9 @@ type Options struct {
 // is identified by the fingerprint of its CA, called its ID.
 type Keyring struct {
 	opts Options
+	// revoked lists the IDs of the revoked secrets. The secret file may still contain those secrets, so their
+	// revocation must survive a restart.
+	revoked *statedir.File[[]string]
 
 	mu       sync.Mutex
 	fileText string        // the last usable text of the secret file
@@ -43,16 +43,14 @@ type Keyring struct {
 
 	valid    []keyMaterial // the secrets that this node accepts, oldest first
 	activeID string        // the valid secret whose CA has signed this node's certificate
-	revoked  []string      // the IDs of the revoked secrets
 	revoking bool          // see model.Secrets.Revoking
 	// customPasswordID is the fingerprint of the operator's own replication password, or empty.
 	customPasswordID string
 	// placeholderID identifies the random secret that is used if all secrets in the file are revoked.
 	placeholderID string
 
-	writtenState     string // the valid and active IDs for which the key files were last written
-	savedRevocations int    // how many entries of revoked are in revokedFile
-	saveErr          error  // why the files on disk are out of date
+	writtenState string // the valid and active IDs for which the key files were last written
+	saveErr      error  // why the files on disk are out of date
 }
 
 // Open reads the cluster secrets from the secret file, and returns a keyring that uses the oldest valid one. It derives
@@ -88,14 +86,16 @@ func loadKeyring(opts Options) (*Keyring, error) {
 			opts.Source, GenerateCommand)
 	}
 
-	if _, err := statedir.Load(filepath.Join(opts.StateDir, revokedFile), &r.revoked); err != nil {
+	// The keyring exists before the sidecar's Dir does. It waits for its own writes, and reports their errors.
+	files := &statedir.Dir{Path: opts.StateDir, Logger: slog.New(slog.DiscardHandler)}
+	r.revoked = statedir.Open[[]string](files, statedir.RevokedSecretsFile)
+	if err := r.revoked.Err(); err != nil {
 		return nil, fmt.Errorf("read the list of revoked secrets: %w; delete that file, and remove the revoked secrets from %s",
 			err, opts.Source)
 	}
-	r.savedRevocations = len(r.revoked)
 
 	var oldest keyMaterial
-	isUsable := func(m keyMaterial) bool { return !slices.Contains(r.revoked, m.id) }
+	isUsable := func(m keyMaterial) bool { return !r.isRevoked(m.id) }
 	if i := slices.IndexFunc(r.inFile, isUsable); i >= 0 {
 		oldest = r.inFile[i]
 	} else {
@@ -160,12 +160,14 @@ func (r *Keyring) successorsOf(oldestSecret keyMaterial) []keyMaterial {
 	start := indexByID(r.inFile, oldestSecret.id) + 1
 	for _, m := range r.inFile[start:] {
 		isDuplicate := m.id == oldestSecret.id || indexByID(successors, m.id) >= 0
-		if !isDuplicate && !slices.Contains(r.revoked, m.id) {
+		if !isDuplicate && !r.isRevoked(m.id) {
 			successors = append(successors, m)
 		}
 	}
 	return successors
 }
+
+func (r *Keyring) isRevoked(id string) bool { return slices.Contains(r.revoked.Get(), id) }
 
 // indexByID returns the index of the secret with this ID, or -1.
 func indexByID(secrets []keyMaterial, id string) int {
@@ -184,7 +186,7 @@ func (r *Keyring) update(oldestSecret keyMaterial, activeID string) {
 	}
 
 	keysErr := r.saveKeysIfChanged()
-	revokedErr := r.saveRevokedIfChanged()
+	revokedErr := r.revoked.Flush(statedir.NoTimeout)
 	r.saveErr = nil
 	if err := errors.Join(keysErr, revokedErr); err != nil {
 		r.saveErr = fmt.Errorf("write the node's keys: %w", err)
@@ -202,19 +204,6 @@ func (r *Keyring) saveKeysIfChanged() error {
 		return err
 	}
 	r.writtenState = current
-	return nil
-}
-
-// saveRevokedIfChanged rewrites revokedFile if more secrets have been revoked since it was last written.
-func (r *Keyring) saveRevokedIfChanged() error {
-	if r.savedRevocations >= len(r.revoked) {
-		return nil
-	}
-
-	if err := statedir.Store(filepath.Join(r.opts.StateDir, revokedFile), r.revoked); err != nil {
-		return err
-	}
-	r.savedRevocations = len(r.revoked)
 	return nil
 }
 
@@ -239,7 +228,7 @@ func (r *Keyring) Status() model.Secrets {
 func (r *Keyring) statusLocked() model.Secrets {
 	status := model.Secrets{
 		Active:   r.activeID,
-		Revoked:  slices.Clone(r.revoked),
+		Revoked:  r.revoked.Get(),
 		Revoking: r.revoking,
 		Password: r.customPasswordID,
 	}
@@ -263,7 +252,7 @@ func (r *Keyring) SyncWithPeers(peers Peers) bool {
 	own := r.statusLocked()
 
 	revokedCount := peers.countRevoked(own.Valid)
-	r.revoked = append(r.revoked, own.Valid[:revokedCount]...)
+	r.revoked.Set(slices.Concat(own.Revoked, own.Valid[:revokedCount]))
 
 	fileLacksOldest := indexByID(r.inFile, own.Valid[0]) < 0
 	oldestIndex := max(revokedCount, peers.majorityOldestIndex(own.Valid, fileLacksOldest))
@@ -299,7 +288,8 @@ func (r *Keyring) RevokeBefore(id string) error {
 	if i < 0 {
 		return fmt.Errorf("%s no longer contains the new secret", r.opts.Source)
 	}
-	r.revoked = append(r.revoked, r.statusLocked().Valid[:i]...)
+	own := r.statusLocked()
+	r.revoked.Set(slices.Concat(own.Revoked, own.Valid[:i]))
 	r.update(r.valid[i], id)
 	return r.saveErr
 }

@@ -241,6 +241,41 @@ func TestRevocationIsPermanent(t *testing.T) {
 	c[2].wantSecrets(t, newSecret, newSecret)
 }
 
+func TestUnsavedRevocationAppliesAndIsRetried(t *testing.T) {
+	n := startNode(t, "db1", bothSecrets)
+	n.SyncWithPeers(nil)
+	if err := os.Remove(n.options.StateDir); err != nil {
+		t.Fatalf("state_dir must be empty until a secret is revoked: %v", err)
+	}
+
+	if n.RevokeBefore(newKeyMaterial(newSecret).id) == nil || len(n.Reload().Pending) == 0 {
+		t.Error("the failed write is not reported")
+	}
+	n.wantSecrets(t, newSecret, newSecret)
+
+	if err := os.Mkdir(n.options.StateDir, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	if pending := n.Reload().Pending; len(pending) > 0 {
+		t.Errorf("the write is not retried: %v", pending)
+	}
+	saved, err := os.ReadFile(n.options.StateDir + "/ended-secrets.json")
+	if want := fmt.Sprintf("[\n  %q\n]\n", newKeyMaterial(oldSecret).id); err != nil || string(saved) != want {
+		t.Errorf("the file has %q (%v), want %q", saved, err, want)
+	}
+}
+
+// Treating the list as empty would let the holders of a revoked secret back in.
+func TestDamagedRevocationListIsAnError(t *testing.T) {
+	n := startNode(t, "db1", bothSecrets)
+	if err := os.WriteFile(n.options.StateDir+"/ended-secrets.json", []byte("["), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := Open(n.options); err == nil || !strings.Contains(err.Error(), "ended-secrets.json") {
+		t.Errorf("got %v, want an error that names the file", err)
+	}
+}
+
 // The wrong file can also be fixed without a restart.
 func TestDifferentSecretIsReportedOnBothSides(t *testing.T) {
 	c := startThreeNodes(t, oldSecret)
