@@ -7,8 +7,8 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
-	"math/rand/v2"
 	"os"
+	"regexp"
 	"runtime"
 	"strings"
 	"sync"
@@ -22,6 +22,7 @@ var (
 	forFlag    = flag.Duration("for", time.Minute, "how long to start new runs")
 	familyFlag = flag.String("family", "all", "the kind of schedules")
 	keepGoing  = flag.Bool("keep-going", false, "go on after a failure")
+	untilFlag  = flag.String("until", "", "with -keep-going, stop at a failure that matches this regular expression")
 )
 
 // TestSchedules runs random schedules on all cores. Each has a process of its own, which makes it repeatable.
@@ -40,13 +41,14 @@ func TestSchedules(t *testing.T) {
 
 	first := *seedFlag
 	if first == 0 {
-		first = 1 + rand.Uint64N(1e9)
+		first = 1 + uint64(time.Now().Nanosecond()) //nolint:gosec // not negative; the overlay makes math/rand predictable
 	}
 	began := time.Now()
 	var mu sync.Mutex
 	var total Result
 	var runs, failures uint64
-	leftToOperator := map[string]int{}
+	until, found := regexp.MustCompile(*untilFlag), false
+	leftToOperator := map[string]uint64{}
 	next := func() (seed uint64, more bool) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -54,7 +56,7 @@ func TestSchedules(t *testing.T) {
 		if *runsFlag == 0 {
 			done = time.Since(began) > *forFlag
 		}
-		if done || failures > 0 && !*keepGoing {
+		if done || found {
 			return 0, false
 		}
 		runs++
@@ -74,12 +76,18 @@ func TestSchedules(t *testing.T) {
 				}
 				if report(t, result) {
 					failures++
+					found = found || !*keepGoing || *untilFlag != "" && until.MatchString(result.Failure)
 				}
 				mu.Unlock()
 			}
 		})
 	}
 	workers.Wait()
+	for guard, count := range leftToOperator {
+		if count > 2+runs/20 {
+			t.Errorf("the safety check %s has ended %d runs early, so it may block without a cause", guard, count)
+		}
+	}
 	t.Logf("simulated %s in %s: %d runs from seed %d, %d failed, %d acknowledged writes; left to an operator: %v",
 		total.Simulated.Round(time.Second), time.Since(began).Round(time.Second), runs, first, failures, total.Writes, leftToOperator)
 }
