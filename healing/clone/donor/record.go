@@ -37,7 +37,7 @@ func RecordPath(stateDir string) string { return filepath.Join(stateDir, "backup
 func (d *Donor) writeRecord(r backupRecord) error {
 	text, err := json.Marshal(r)
 	if err == nil {
-		err = renameio.WriteFile(RecordPath(d.opts.StateDir), text, 0o600)
+		err = renameio.WriteFile(RecordPath(d.opts.StateDir), text, 0o600, renameio.WithTempDir(d.opts.StateDir))
 	}
 	if err != nil {
 		return fmt.Errorf("record the backup: %w", err)

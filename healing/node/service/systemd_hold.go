@@ -88,7 +88,8 @@ func (h holdFile) save(path string) error {
 	if err != nil {
 		return fmt.Errorf("write the hold file: %w", err)
 	}
-	if err := renameio.WriteFile(path, append(data, '\n'), 0o600, renameio.WithStaticPermissions(0o600)); err != nil {
+	err = renameio.WriteFile(path, append(data, '\n'), 0o600, renameio.WithStaticPermissions(0o600), renameio.WithTempDir(filepath.Dir(path)))
+	if err != nil {
 		return fmt.Errorf("write the hold file: %w", err)
 	}
 	return nil

@@ -19,12 +19,13 @@ func Remove(path string) error {
 }
 
 // Save atomically replaces a file, with mode 0600. It also syncs the directory, or a power failure could undo the
-// rename.
+// rename. It touches no other directory: by default renameio tries /tmp first, whose disk may hang.
 func Save(path string, b []byte) error {
-	if err := renameio.WriteFile(path, b, 0o600, renameio.WithStaticPermissions(0o600)); err != nil {
+	dir := filepath.Dir(path)
+	if err := renameio.WriteFile(path, b, 0o600, renameio.WithStaticPermissions(0o600), renameio.WithTempDir(dir)); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
-	return Sync(filepath.Dir(path))
+	return Sync(dir)
 }
 
 // Sync flushes a directory's entries to disk.
