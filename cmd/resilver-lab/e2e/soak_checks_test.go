@@ -99,12 +99,16 @@ func (r *soakRound) verifyArchive(primary *lab.Node) {
 
 	// No replay can restore a write that mysqld failed to log. A failover may have discarded that write.
 	unloggedWrite := slices.ContainsFunc(r.plan, func(step soakStep) bool { return step.name == "events-lost" })
+	// These faults destroy what the only replica has not received, and what the archive may not have either.
+	onlyCopyLost := r.cell.hasArbiter() && slices.ContainsFunc(r.plan, func(step soakStep) bool {
+		return slices.Contains([]string{"purged", "source-log-missing", "source-log-damaged"}, step.name)
+	})
 	switch {
 	case status.Timeline == before:
 		if unloggedWrite && primary == r.roles[0] {
 			r.t.Error("the binary log archive reports no gap after a write that mysqld failed to log")
 		}
-	case unloggedWrite && status.Gap != nil:
+	case (unloggedWrite || onlyCopyLost) && status.Gap != nil:
 		r.counts.add("reported gaps in the archive")
 	default:
 		r.t.Errorf("the binary log archive went from timeline %d to %d: %+v", before, status.Timeline, status.Gap)
