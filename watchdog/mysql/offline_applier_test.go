@@ -9,6 +9,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"resilver/watchdog/state"
 )
 
 // TestTakeOfflineWithBusyApplier takes a replica offline in the middle of a statement, and then returns it to service
@@ -43,6 +45,40 @@ func TestTakeOfflineWithBusyApplier(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The applier finishes a statement on a table without transactions, so a STOP outlasts its timeout and the KILL.
+func TestStopThatHasTimedOutIsReported(t *testing.T) {
+	const slowOnReplica = "INSERT INTO t.slow SELECT SLEEP(IF(@@read_only = 0 OR n <> 2, 0, 12)) FROM (SELECT 1 n UNION SELECT 2) d"
+	onBothPairs(t, func(t *testing.T, p *pair, _ string) {
+		replica := p.replica.server
+		isStopping := func() bool {
+			stopping, err := replica.IsStoppingThreads(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			return stopping
+		}
+		p.source.mustExec(t, "CREATE TABLE t.slow (n INT) ENGINE=MyISAM")
+		p.source.mustExec(t, "SET SESSION binlog_format = STATEMENT", slowOnReplica, "SET SESSION binlog_format = ROW")
+		p.awaitApplierIn(t, "STATE = 'User sleep'")
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if err := replica.StopApplier(ctx); err == nil || !isStopping() {
+			t.Errorf("the STOP has returned %v, and is not reported", err)
+		}
+		waitFor(t, "the end of the STOP", func() bool { return !isStopping() })
+		if obs := replica.Observe(t.Context()); obs.Source().Applier.Running != state.ThreadStopped {
+			t.Errorf("the applier is %s", obs.Source().Applier.Running)
+		}
+
+		if err := replica.StartApplier(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		p.source.mustExec(t, "DROP TABLE t.slow")
+		p.waitHealthy(t)
+	})
 }
 
 // TestTakeOfflineDuringAlterTable uses rows that only the replica has to make the ALTER TABLE slow there.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -23,6 +25,18 @@ const blockedPoll = 200 * time.Millisecond
 // connectingReceivers selects the kernel's ids of MariaDB's I/O threads that are connecting to their source.
 const connectingReceivers = `SELECT TID AS id FROM information_schema.PROCESSLIST
 	WHERE USER = 'system user' AND (STATE = 'Connecting to master' OR STATE LIKE 'Reconnecting after %')`
+
+// IsStoppingThreads reports whether a STOP REPLICA of resilver's account is still running. Once it has told a thread to
+// stop, neither KILL nor the end of its client undoes that, and the thread is shown as running until it has obeyed.
+func (s *Server) IsStoppingThreads(ctx context.Context) (bool, error) {
+	return inSession(ctx, s.urgent(), func(ss *session) (bool, error) {
+		sessions, err := ss.processList(ctx)
+		return slices.ContainsFunc(sessions, func(p processInfo) bool {
+			verb, _, _ := strings.Cut(p.query, " ")
+			return p.user == s.opts.User && strings.EqualFold(verb, "stop")
+		}), err
+	})
+}
 
 // stopReceiver stops the I/O threads of all channels.
 func (ss *session) stopReceiver(ctx context.Context, timeout time.Duration) error {

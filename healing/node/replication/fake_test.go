@@ -106,6 +106,7 @@ func (n *fakeNode) SourceConfig(context.Context) (mysql.SourceConfig, error) {
 }
 
 func (n *fakeNode) TryLogin(context.Context, mysql.SourceConfig) error { return n.loginErr }
+func (n *fakeNode) IsStoppingThreads(context.Context) (bool, error)    { return false, nil }
 func (n *fakeNode) StopReceiver(context.Context) error {
 	return n.setThreads(n.running().without(receiver))
 }

@@ -42,6 +42,8 @@ type replica struct {
 	received, executed int
 	discarded          int // transactions that were lost with a relay log
 	blocked            bool
+	stopTakes          time.Duration // if set, StopReceiver times out, and takes effect after this time
+	stopping           bool
 	until              bool
 	writable           bool
 	record             state.PrimaryRecord
@@ -132,8 +134,22 @@ func (r *replica) start(thread *bool) {
 }
 
 func (r *replica) StopReceiver(context.Context) error {
-	r.set(func() { r.running.Receiver = false })
-	return nil
+	r.mu.Lock()
+	defer r.mu.Unlock()
+
+	if r.stopTakes == 0 {
+		r.running.Receiver = false
+		return nil
+	}
+	r.stopping = true
+	time.AfterFunc(r.stopTakes, func() { r.set(func() { r.running.Receiver, r.stopping = false, false }) })
+	r.stopTakes = 0
+	return mysql.ErrStatementTimeout
+}
+
+func (r *replica) IsStoppingThreads(context.Context) (stopping bool, err error) {
+	r.set(func() { stopping = r.stopping })
+	return stopping, nil
 }
 
 func (r *replica) StopReplica(context.Context) error {
@@ -240,6 +256,24 @@ func TestHoldSurvivesACrashOnlyToStartItsThreads(t *testing.T) {
 		r.restartSidecar()
 		r.wantEventuallyRunning(onlyReceiver)
 	})
+}
+
+func TestStopThatTakesEffectLateIsNotTakenForTheOperators(t *testing.T) {
+	for _, sidecarRestarts := range []bool{false, true} {
+		withReplica(t, func(r *replica) {
+			r.set(func() { r.stopTakes = time.Minute })
+			hold := r.take(replication.Restart)
+			r.wantError(hold.StopReceiver(r.t.Context()), mysql.ErrStatementTimeout)
+			r.wantError(hold.Release(r.t.Context()), nil)
+			if sidecarRestarts {
+				r.restartSidecar()
+			}
+
+			time.Sleep(time.Minute)
+			r.wantEventuallyRunning(replication.Both)
+			r.wantNoHolds()
+		})
+	}
 }
 
 func TestOperatorsStopIsRespected(t *testing.T) {

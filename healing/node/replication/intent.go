@@ -104,7 +104,7 @@ func (s *Situation) settled(want Channel) Intent {
 	if obs.Source() == nil && !i.Change.isPending() {
 		restored = Both
 	}
-	if !i.Until {
+	if !i.Until && !s.Stopping {
 		i.Stopped = i.Stopped.without(restored.without(kept))
 	}
 	undecided := s.Record == nil || s.isFailingOver()

@@ -41,6 +41,7 @@ type Server interface {
 	StopReceiver(ctx context.Context) error
 	StopApplier(ctx context.Context) error
 	StopReplica(ctx context.Context) error
+	IsStoppingThreads(ctx context.Context) (bool, error)
 	QuiesceApplier(ctx context.Context, willStop func() error) error
 	Reconnect(ctx context.Context) error
 	StartApplier(ctx context.Context) error
@@ -191,6 +192,7 @@ func (r *Reconciler) Sync(ctx context.Context) error {
 type request struct {
 	confirmed     bool
 	primaryIsBack bool
+	stopping      bool // see Situation.Stopping
 	// leaving is set if the caller is the job that takes the replica out of semi-sync.
 	leaving bool
 	// detach means that the caller's context only limits the wait for the turn.
@@ -287,6 +289,7 @@ type plan struct {
 
 // observeAndPlan returns the next step. It first drops the parts of the Intent that the server matches again.
 func (r *Reconciler) observeAndPlan(ctx context.Context, req request, failed map[Step]error) (*plan, error) {
+	askedForStops := false
 	for {
 		if err := cmp.Or(context.Cause(ctx), req.hold.checkMayChange(req.need)); err != nil {
 			return nil, err
@@ -298,6 +301,13 @@ func (r *Reconciler) observeAndPlan(ctx context.Context, req request, failed map
 			obs = r.opts.Server.Observe(ctx)
 		}
 		p := r.plan(before, &obs, req, failed)
+
+		// A running thread leaves the Intent only if it is observed after every STOP has ended.
+		if forgotten := before.intent.Stopped.without(p.Intent.Stopped); !askedForStops && !forgotten.intersect(runningThreads(&obs)).isEmpty() {
+			stopping, err := r.opts.Server.IsStoppingThreads(ctx)
+			askedForStops, req.stopping = true, stopping || err != nil
+			continue
+		}
 
 		current := true
 		r.updateIntent(func(i Intent) Intent {
@@ -323,6 +333,7 @@ func (r *Reconciler) plan(own snapshot, obs *state.Observation, req request, fai
 		Memory:   r.memory.Get(),
 		Hold:     own.hold,
 		Server:   obs,
+		Stopping: req.stopping,
 	}}
 	p.Standing.LeftSemiSync = p.Standing.LeftSemiSync && !req.leaving
 	p.Hold.StopReceiver, p.Hold.Source, p.Hold.Command = req.need.StopReceiver, req.need.Source, req.need.Command

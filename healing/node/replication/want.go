@@ -18,6 +18,7 @@ type Situation struct {
 	Memory         Memory
 	Hold           Need // of the active hold
 	Server         *state.Observation
+	Stopping       bool // a STOP REPLICA that has timed out, or outlived its sidecar, may still stop a running thread
 }
 
 // Standing is what the other parts of the sidecar are doing with the node.

@@ -260,6 +260,8 @@ func (s serverClient) StopApplier(context.Context) error { return call(s.rpcClie
 
 func (s serverClient) StopReplica(context.Context) error { return errors.New("not modelled") }
 
+func (s serverClient) IsStoppingThreads(context.Context) (bool, error) { return false, nil }
+
 func (s serverClient) RestartReplica(context.Context) error { return errors.New("not modelled") }
 
 func (s serverClient) RefetchRelayLogs(context.Context, string, func(context.Context) error) error {

@@ -46,6 +46,9 @@ func sourceOf(replica state.Observation) (source model.PeerState, err error) {
 // Unused completes a fake server. Calling a method that the fake does not define panics.
 type Unused struct{ replication.Server }
 
+// IsStoppingThreads returns false: a fake's threads stop at once.
+func (Unused) IsStoppingThreads(context.Context) (bool, error) { return false, nil }
+
 // Replica describes a read-only replica on which exactly these threads run.
 func Replica(running replication.Set) state.Observation {
 	status := map[bool]state.ThreadStatus{true: {Running: state.ThreadRunning}, false: {Running: state.ThreadStopped}}
