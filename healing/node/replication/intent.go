@@ -61,13 +61,14 @@ func (c SourceChange) mayHaveConfigured(src *state.SourceStatus) bool {
 }
 
 // isChangeUnfinished reports whether a change of the source has begun, and must be continued. It need not if the server
-// receives from another source again.
+// receives from another source again. After a refusal it is continued only where the primary is the source already.
 func (s *Situation) isChangeUnfinished() bool {
 	change := s.Intent.Change
 	if !change.isPending() || s.Server.Writable() {
 		return false
 	}
-	return !runningThreads(s.Server).Receiver || change.mayHaveConfigured(s.Server.Source()) && !s.isRefused()
+	givenUp := s.isRefused() && (s.Memory.Refusal.Final || !s.sourceIsPrimary())
+	return !runningThreads(s.Server).Receiver || change.mayHaveConfigured(s.Server.Source()) && !givenUp
 }
 
 // isHalfConfigured reports whether an unfinished change has replaced the source. The filters or the position may then be

@@ -343,3 +343,26 @@ func TestApplierThatAJobHasLeftStoppedIsStartedAfterAnotherChange(t *testing.T) 
 		}
 	}
 }
+
+// The sidecar has died after the change's last statement, and the primary refuses the login by the time that it returns.
+func TestRefusedChangeWithAConnectingReceiverHoldsNoThread(t *testing.T) {
+	n := newLeftBehind(t)
+	n.changeSourceErr = context.Canceled
+	_ = n.sidecar.Sync(t.Context())
+	n.setSource("db2", "p", Both)
+	n.obs.Sources[0].Receiver.Running = state.ThreadConnecting
+	n.changeSourceErr, n.nextSourceErr = nil, mysql.ErrLoginRefused
+	n.restartSidecar()
+
+	if err := n.sidecar.Sync(t.Context()); !errors.Is(err, mysql.ErrLoginRefused) {
+		t.Fatalf("got %v, want a refused login", err)
+	}
+	if held := n.sidecar.Holders().Describe(); held != "" {
+		t.Errorf("only an operator can help, but status says: %s", held)
+	}
+
+	n.nextSourceErr = nil
+	if err := n.sidecar.Sync(t.Context()); err != nil || !n.admitted || n.sidecar.IsLeftBehind() {
+		t.Errorf("once the login works: %v; clients admitted: %t; left behind: %t", err, n.admitted, n.sidecar.IsLeftBehind())
+	}
+}
