@@ -61,7 +61,8 @@ func (c SourceChange) mayHaveConfigured(src *state.SourceStatus) bool {
 }
 
 // isChangeUnfinished reports whether a change of the source has begun, and must be continued. It need not if the server
-// receives from another source again. After a refusal it is continued only where the primary is the source already.
+// receives from another source again. If the receiver runs after a refusal, the change is continued only if the primary
+// is already the source, and the refusal is not final.
 func (s *Situation) isChangeUnfinished() bool {
 	change := s.Intent.Change
 	if !change.isPending() || s.Server.Writable() {

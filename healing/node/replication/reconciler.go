@@ -302,7 +302,8 @@ func (r *Reconciler) observeAndPlan(ctx context.Context, req request, failed map
 		}
 		p := r.plan(before, &obs, req, failed)
 
-		// A running thread leaves the Intent only if it is observed after every STOP has ended.
+		// A STOP REPLICA that is still in progress can stop a thread that is shown as running. So ask the server, and observe
+		// again, before that thread leaves the Intent. If the query fails, the thread stays, and the next pass asks again.
 		if forgotten := before.intent.Stopped.without(p.Intent.Stopped); !askedForStops && !forgotten.intersect(runningThreads(&obs)).isEmpty() {
 			stopping, err := r.opts.Server.IsStoppingThreads(ctx)
 			askedForStops, req.stopping = true, stopping || err != nil
