@@ -110,6 +110,7 @@ type memberMeta struct {
 	RaftID      string `json:"r,omitempty"`
 	Version     string `json:"v,omitempty"`
 	Arbiter     bool   `json:"a,omitempty"`
+	Protocol    int    `json:"e,omitempty"` // absent from 0.6 and earlier releases
 }
 
 // encode returns the metadata as JSON. It fails if the result exceeds the limit, because memberlist would panic.

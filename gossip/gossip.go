@@ -81,6 +81,7 @@ type Member struct {
 	PeerAddress   string // host:port of its TLS port
 	RaftID        string
 	Version       string
+	Protocol      int // see [state.CurrentProtocol]
 	Arbiter       bool
 	Alive         bool
 	Since         time.Time // when Alive last changed
@@ -132,6 +133,7 @@ func New(opts Options) (*Gossip, error) {
 		RaftID:      opts.RaftID,
 		Version:     opts.Version,
 		Arbiter:     opts.Arbiter,
+		Protocol:    state.CurrentProtocol,
 	}.encode()
 	if err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
@@ -180,15 +182,16 @@ func (g *Gossip) View() state.View {
 	removals := g.opts.Removed()
 	isHidden := func(node string) bool { return node != self && isRemoved(removals, node) }
 
-	view.Nodes[self] = state.NodeView{Report: state.Report{Node: self, Arbiter: g.opts.Arbiter}, Alive: true}
+	view.Nodes[self] = state.NodeView{Report: state.Report{Node: self, Arbiter: g.opts.Arbiter}, Alive: true, Protocol: state.CurrentProtocol}
 	for _, member := range g.Members() {
 		if isHidden(member.Name) {
 			continue
 		}
 		node := state.NodeView{
-			Report:  state.Report{Node: member.Name, Arbiter: member.Arbiter},
-			Address: member.GossipAddress,
-			Alive:   member.Alive || member.Name == self,
+			Report:   state.Report{Node: member.Name, Arbiter: member.Arbiter},
+			Address:  member.GossipAddress,
+			Alive:    member.Alive || member.Name == self,
+			Protocol: member.Protocol,
 		}
 		if !node.Alive {
 			node.GoneSince = state.StampOf(member.Since)
@@ -277,6 +280,7 @@ func (g *Gossip) updateMember(node *memberlist.Node, alive bool) {
 		PeerAddress:   meta.PeerAddress,
 		RaftID:        meta.RaftID,
 		Version:       meta.Version,
+		Protocol:      cmp.Or(meta.Protocol, state.ProtocolOfVersion(meta.Version)),
 		Arbiter:       meta.Arbiter,
 		Alive:         alive,
 		Since:         time.Now(),

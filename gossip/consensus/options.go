@@ -120,7 +120,7 @@ func (opts *Options) heartbeat() time.Duration {
 // setDefaults fills in the options that are not set.
 func (opts *Options) setDefaults() {
 	opts.Heartbeat = opts.heartbeat()
-	opts.protocolVersion = cmp.Or(opts.protocolVersion, protocolRepairLease)
+	opts.protocolVersion = cmp.Or(opts.protocolVersion, state.CurrentProtocol)
 
 	if opts.clock == nil {
 		opts.clock = retry.SinceBoot

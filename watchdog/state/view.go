@@ -26,6 +26,9 @@ type NodeView struct {
 	GoneSince Stamp         // when it stopped being alive, if known
 	Age       time.Duration // time since its report arrived, if there is one
 	HasReport bool          // at least one report has arrived
+	// Protocol tells the release of the node's sidecar; see [CurrentProtocol]. It is 0 if gossip has never seen the
+	// node alive.
+	Protocol int
 }
 
 // Fresh reports whether the node is alive in gossip and its report is no older than maxAge.
