@@ -119,3 +119,6 @@ func (e *Error) httpStatus() int {
 	}
 	return http.StatusInternalServerError
 }
+
+// RefusedError returns the error for a valid command that cannot be carried out in the current state.
+func RefusedError(message string) error { return &Error{Code: CodeRefused, Message: message} }

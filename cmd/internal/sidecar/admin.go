@@ -17,9 +17,7 @@ import (
 type daemon struct{ *Sidecar }
 
 // refusedError returns the admin API's error for a valid command that cannot be carried out in the current state.
-func refusedError(message string) error {
-	return &admin.Error{Code: admin.CodeRefused, Message: message}
-}
+func refusedError(message string) error { return admin.RefusedError(message) }
 
 // Plan evaluates all safety checks against newly gathered data, and returns what the sidecar would do now. The request
 // may instead name a manual operation: a rollback, a rebuild that wipes the datadir first, the first clone of an empty

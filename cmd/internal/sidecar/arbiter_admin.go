@@ -53,7 +53,7 @@ func (a arbiterAPI) Doctor(ctx context.Context) (admin.Doctor, error) {
 		Quorum:     cluster.Quorum,
 		Members:    len(cluster.Members),
 		HasWebhook: a.webhook != nil,
-		Peers:      a.checkPeers(ctx),
+		Peers:      a.roster().CheckPeers(ctx),
 	})
 	disk := statedir.ProbeWrite(a.cfg.StateDir)
 	findings.CheckStateDir(disk, disk.Err == nil && consensus.DiskReserveUsed(a.raftDir()))

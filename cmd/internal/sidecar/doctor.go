@@ -42,7 +42,7 @@ func (d *daemon) runDoctor(ctx context.Context, testLogins bool) admin.Doctor {
 	var background sync.WaitGroup
 	var stateDisk statedir.DiskStatus
 	background.Go(func() { stateDisk = statedir.ProbeWrite(d.cfg.StateDir) })
-	background.Go(func() { facts.Peers = d.checkPeers(ctx) })
+	background.Go(func() { facts.Peers = d.roster().CheckPeers(ctx) })
 	background.Go(func() { facts.Ignored, facts.Files = d.ignoredSettings(ctx) })
 	if facts.Role.Role != state.RolePrimary {
 		wasPrimary := slices.Contains(d.raft.State().FormerPrimaries, facts.Server.ServerUUID)

@@ -158,7 +158,7 @@ func (s *member) serveHTTP(ctx context.Context, g *errgroup.Group, node web.Node
 func (s *member) exportClusterMetrics() {
 	s.nodeMetrics.setIsolation(s.isolation())
 	s.nodeMetrics.setCertificateExpiry(s.peerPort.Expiry())
-	s.nodeMetrics.setExpectedNodes(s.expectedNodeCount())
+	s.nodeMetrics.setExpectedNodes(s.roster().ExpectedCount())
 	cluster := s.raft.State()
 	s.nodeMetrics.setLastFailover(cluster.Failovers)
 	s.nodeMetrics.backups.update(admin.NewBackupStatus(cluster, s.gossip.View(), s.maxReportAge(), time.Now()))

@@ -136,7 +136,7 @@ func (k *secretSync) syncWithPeers(ctx context.Context) clustersecret.Peers {
 // new address. Gossip cannot find it there if it no longer shares a gossip key with this node.
 func (k *secretSync) queryPeers(ctx context.Context) (peers clustersecret.Peers) {
 	self := k.member
-	members := slices.DeleteFunc(self.knownNodes(), func(n admin.Member) bool { return !n.Joined })
+	members := slices.DeleteFunc(self.roster().Nodes(), func(n admin.Member) bool { return !n.Joined })
 
 	var addresses []string
 	for _, n := range members {

@@ -92,7 +92,7 @@ const peerConfigTimeout = 3 * time.Second
 // Config asks every data node for its effective settings. It omits arbiters, on which the policy has no effect.
 func (s *member) Config(ctx context.Context) (admin.Config, error) {
 	result := admin.Config{Node: s.cfg.Node.Name}
-	for _, m := range s.knownNodes() {
+	for _, m := range s.roster().Nodes() {
 		if m.Arbiter {
 			continue
 		}

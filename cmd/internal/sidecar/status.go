@@ -92,7 +92,7 @@ func (s *member) clusterStatus(view state.View, cluster model.ConsensusState, wr
 	status.BackupDifferences = admin.BackupDifferencesOf(s.cfg.Cluster.Name, view)
 	status.Backups = admin.NewBackupStatus(cluster, view, s.maxReportAge(), now)
 	status.BinlogArchive = admin.NewArchiveStatus(cluster, now)
-	status.NeverSeen = s.neverSeenAddresses()
+	status.NeverSeen = s.roster().NeverSeenAddresses()
 	status.VirtualIPs = admin.VirtualIPsOf(view, status.NeverSeen, s.maxReportAge())
 	if writes.Starting && len(status.NeverSeen) > 0 {
 		// This looks like a new cluster, but may be an existing one in which only nodes that lost their data are up.
