@@ -251,3 +251,12 @@ func (n *Node) GossipKeys() []KeyChange {
 	}
 	return changes
 }
+
+// LatestGossipKey returns the newest gossip key that Raft has recorded, or "" if the configured key still applies.
+func (n *Node) LatestGossipKey() string {
+	changes := n.GossipKeys()
+	if len(changes) == 0 {
+		return ""
+	}
+	return changes[len(changes)-1].Key
+}

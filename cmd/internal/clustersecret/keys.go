@@ -9,7 +9,9 @@
 // An arbiter never gets the secret. It gets a credential with the keys that were derived for it, and follows the same
 // rotation protocol with those.
 //
-// The package changes no server and opens no connection. It may import any package except resilver-lab's.
+// A [Keyring] holds a node's secrets, and opens no connection. A running sidecar wraps it in a [DataNode] or an
+// [Arbiter]. Those query the other nodes (syncer.go), replace a stale gossip key (gossipkey.go) and revoke old secrets
+// (revoke.go). Only package accounts changes a server. The package may import any package except resilver-lab's.
 package clustersecret
 
 import (

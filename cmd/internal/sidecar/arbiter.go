@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
 
+	"resilver/cmd/internal/clustersecret"
 	"resilver/config"
 	"resilver/gossip/peer"
 	"resilver/healing/topology/fence"
@@ -26,7 +27,7 @@ type Arbiter struct {
 
 	voter       *role.Arbiter
 	portWitness *liveness.PortWitness
-	secret      *secretSync // nil outside containers
+	secret      *clustersecret.Arbiter // nil outside containers
 }
 
 func newArbiter(cfg *config.Config, opts Options) (*Arbiter, error) {
@@ -77,7 +78,7 @@ func (a *Arbiter) handlers() peer.Handlers {
 		Consensus: a.raft.Handle,
 		Renew:     a.handleLeaseRenewal,
 		Voter:     a.voter,
-		Secrets:   a.secretStatus,
+		Secrets:   a.secret.Status,
 		Config:    func(context.Context) (model.Settings, error) { return model.Settings{}, nil },
 		PeerCheck: func(ctx context.Context, caller string) (model.PeerCheck, error) {
 			return a.checkConnectionToCaller(ctx, caller), nil
@@ -113,7 +114,7 @@ func (a *Arbiter) Run(ctx context.Context) (err error) {
 		a.runNotifier,
 		a.runReporter,
 		a.portWitness.Run,
-		a.runSecretSync,
+		a.secret.Run,
 	}
 	for _, run := range tasks {
 		g.Go(func() error { return run(ctx) })

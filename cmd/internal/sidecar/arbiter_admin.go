@@ -23,7 +23,7 @@ func (a arbiterAPI) Status(ctx context.Context) (admin.Status, error) {
 	view := a.viewForDisplay(ctx)
 	cluster := a.raft.State()
 	status := a.clusterStatus(view, cluster, state.WritesOf(view, cluster.ClusterRecord(view.Self), a.maxReportAge()))
-	status.Secret = a.secretFindings()
+	status.Secret = a.secret.Findings()
 	status.Verdict = admin.VerdictOf(status)
 	return status, nil
 }
@@ -57,7 +57,7 @@ func (a arbiterAPI) Doctor(ctx context.Context) (admin.Doctor, error) {
 	})
 	disk := statedir.ProbeWrite(a.cfg.StateDir)
 	findings.CheckStateDir(disk, disk.Err == nil && consensus.DiskReserveUsed(a.raftDir()))
-	findings = append(findings, a.secretFindings()...)
+	findings = append(findings, a.secret.Findings()...)
 	findings = append(findings, a.certificateFindings()...)
 	findings = append(findings, a.webhookFindings()...)
 	return admin.Doctor{

@@ -71,7 +71,7 @@ func (s *Sidecar) connectionOptions(socket string, password secret.Secret, timeo
 		Logger:   s.opts.Logger,
 	}
 	if s.opts.Secret != nil && !password.IsZero() {
-		opts.Passwords = func() []secret.Secret { return s.secret.accounts.CandidatePasswords() } // s.secret is built later
+		opts.Passwords = func() []secret.Secret { return s.secret.Accounts.CandidatePasswords() } // s.secret is built later
 	}
 	return opts
 }

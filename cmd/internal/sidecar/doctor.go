@@ -96,7 +96,7 @@ func (s *Sidecar) evaluateDoctorFacts(
 	if testLogins && facts.Server.Reachable {
 		findings = append(findings, s.debianLoginFindings(ctx, facts.Server.Flavor)...)
 	}
-	findings = append(findings, s.secret.findingsNow(ctx)...)
+	findings = append(findings, s.secret.FindingsNow(ctx)...)
 	findings = append(findings, s.certificateFindings()...)
 	findings = append(findings, s.webhookFindings()...)
 

@@ -6,30 +6,12 @@ import (
 	"path/filepath"
 	"time"
 
-	"resilver/gossip"
+	"resilver/cmd/internal/clustersecret"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
 	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/statedir"
 )
-
-// removeAndRotateGossipKey records in Raft that a node is removed from the cluster, together with a new gossip key. If
-// removal names no node, it only rotates the key.
-func (s *member) removeAndRotateGossipKey(ctx context.Context, removal model.Removal) error {
-	return s.raft.Remove(ctx, removal, s.newGossipKey())
-}
-
-// newGossipKey generates a gossip encryption key. If there is a cluster secret, a data node appends a MAC that ties the
-// key to that secret. It returns "" if gossip is not encrypted, so that gossip stays unencrypted.
-func (s *member) newGossipKey() string {
-	switch {
-	case s.cfg.Cluster.GossipKeyFile == "":
-		return ""
-	case s.opts.Secret != nil:
-		return s.opts.Secret.Seal(gossip.NewKey())
-	}
-	return gossip.NewKey()
-}
 
 // gossipKeyFile is the file in state_dir that holds the gossip key that has replaced the configured one.
 const gossipKeyFile = "gossip.key"
@@ -46,7 +28,7 @@ func (s *member) GossipKey(ctx context.Context, req admin.KeyRequest, by string)
 		}
 	}
 
-	key := s.latestGossipKey()
+	key := s.raft.LatestGossipKey()
 	if key == "" {
 		return admin.KeyResponse{File: s.cfg.Cluster.GossipKeyFile}, nil
 	}
@@ -60,12 +42,12 @@ const keyRotationTimeout = 12 * time.Second
 
 // rotateGossipKeyAndWait requests a new gossip key, and waits until Raft has recorded it.
 func (s *member) rotateGossipKeyAndWait(ctx context.Context, by string) error {
-	before := s.latestGossipKey()
-	if err := s.removeAndRotateGossipKey(ctx, model.Removal{By: by}); err != nil {
+	before := s.raft.LatestGossipKey()
+	if err := s.raft.Remove(ctx, model.Removal{By: by}, s.newGossipKey()); err != nil {
 		return err
 	}
 	return retry.Until(ctx, keyRotationTimeout, keyRotationTimeout/60, func() (bool, error) {
-		if s.latestGossipKey() == before {
+		if s.raft.LatestGossipKey() == before {
 			return false, errKeyRotationDeferred
 		}
 		return true, nil
@@ -74,11 +56,4 @@ func (s *member) rotateGossipKeyAndWait(ctx context.Context, by string) error {
 
 var errKeyRotationDeferred = errors.New("the key will be rotated once no sidecar runs an older release: see `resilver node list`")
 
-// latestGossipKey returns the newest gossip key that Raft has recorded, or "" if the configured key still applies.
-func (s *member) latestGossipKey() string {
-	changes := s.raft.GossipKeys()
-	if len(changes) == 0 {
-		return ""
-	}
-	return changes[len(changes)-1].Key
-}
+func (s *member) newGossipKey() string { return clustersecret.NewGossipKey(s.cfg, s.opts.Secret) }

@@ -32,7 +32,7 @@ func (s *Sidecar) handlers() peer.Handlers {
 		ReplicationAccount: s.handleReplicationAccount,
 		AccountVersion:     s.handleAccountVersion,
 		Config:             s.effectiveSettings,
-		Secrets:            s.secret.status,
+		Secrets:            s.secret.Status,
 		Peer:               s.role,
 		Voter:              s.role,
 		Restarter:          s.restarts,
@@ -105,7 +105,7 @@ func (s *Sidecar) stateForMembers(obs state.Observation, contents model.Contents
 		Remedies:    s.loop.Remedies(),
 		Dataless:    s.datalessGTIDs(),
 
-		AccountVerifiedAt: s.secret.accountVerifiedAt(),
+		AccountVerifiedAt: s.secret.AccountVerifiedAt(),
 	}
 }
 

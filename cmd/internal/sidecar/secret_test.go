@@ -144,26 +144,26 @@ func TestSecretRotationLocksOutNodeUntilItHasTheNewSecret(t *testing.T) {
 		nodes[i].secretFile.Store(weakSecret + "\nnew: " + generatedSecret)
 	}
 	refuses("the new secret is not valid on db3")
-	before := nodes[0].latestGossipKey()
+	before := nodes[0].raft.LatestGossipKey()
 	if _, err := ask[0].RevokeOldSecrets(ctx, admin.RevokeSecretsRequest{Force: true}); err != nil {
 		t.Fatal(err)
 	}
 	awaitSecretFinding(t, ask[2], "the secret of db3, in its file, differs from that of db1, db2")
 	awaitSecretFinding(t, ask[1], "db3 has a different secret")
 	eventually(t, func() error {
-		if key := nodes[1].latestGossipKey(); key == before || key != nodes[0].latestGossipKey() {
+		if key := nodes[1].raft.LatestGossipKey(); key == before || key != nodes[0].raft.LatestGossipKey() {
 			return errors.New("the gossip key is not changed")
 		}
 		return nodes[1].raft.ReadBarrier(ctx)
 	})
-	if _, err := nodes[2].peerPort.Client().State(ctx, "db1"); err == nil || nodes[2].latestGossipKey() != before || holds() {
+	if _, err := nodes[2].peerPort.Client().State(ctx, "db1"); err == nil || nodes[2].raft.LatestGossipKey() != before || holds() {
 		t.Errorf("the old secret still opens something, or still counts as simple: %v", err)
 	}
 
 	nodes[2].shutDown()
 	nodes[2].start(t, generatedSecret)
 	eventually(t, func() error {
-		if nodes[2].latestGossipKey() != nodes[0].latestGossipKey() {
+		if nodes[2].raft.LatestGossipKey() != nodes[0].raft.LatestGossipKey() {
 			return errors.New("db3 has not learnt the gossip key")
 		}
 		return nodes[2].raft.ReadBarrier(ctx)

@@ -106,8 +106,8 @@ type Sidecar struct {
 	disk        boundedDisk
 
 	// Credentials.
-	secret                     *sharedSecret // nil outside containers
-	initialReplicationPassword secret.Secret // read from mysql.replication.password_file at the start
+	secret                     *clustersecret.DataNode // nil outside containers
+	initialReplicationPassword secret.Secret           // read from mysql.replication.password_file at the start
 	refusedLogins              mysqld.RefusedLogins
 	// manualLoginCheck returns a test of whether this node could replicate from a given peer.
 	manualLoginCheck func(context.Context, state.Observation, state.View) func(*model.PeerState) model.LoginResult
@@ -205,12 +205,12 @@ func newSidecar(cfg *config.Config, opts Options) (*Sidecar, error) {
 		s.buildService,
 		s.buildServer,
 		s.buildReplication,
-		s.buildSecret,
 		s.buildPeerPort,
 		s.buildRaft,
 		s.buildSettings,
 		s.buildHealGate,
 		s.buildGossip,
+		s.buildSecret,
 		s.buildDonor,
 		s.buildRecorder,
 		s.buildDataless,
@@ -320,7 +320,7 @@ func (s *Sidecar) backgroundTasks() []func(context.Context) error {
 		s.donor.CleanUp,
 	}
 	if s.secret != nil {
-		tasks = append(tasks, s.secret.run, s.secret.accounts.Run)
+		tasks = append(tasks, s.secret.Run, s.secret.Accounts.Run)
 	}
 	return tasks
 }

@@ -55,7 +55,7 @@ func (d *daemon) Status(ctx context.Context) (admin.Status, error) {
 	}
 	status.Retry = d.healer.Retry()
 	status.Restore = d.raft.State().Restore
-	status.Secret = d.secret.findings()
+	status.Secret = d.secret.Findings()
 	status.Verdict = admin.VerdictOf(status)
 	return status, nil
 }
@@ -123,9 +123,9 @@ func (s *member) clusterStatus(view state.View, cluster model.ConsensusState, wr
 func (d *daemon) decideFirstStart(view state.View, cluster model.ConsensusState) policy.FirstStart {
 	switch d.firstStartPhase() {
 	case boot.PhaseWaiting:
-		return d.secret.refuseWeakSecret(policy.FirstStartOf(view, cluster, d.gossip.NeverSeenSeeds(), d.maxReportAge()), view)
+		return d.secret.RefuseWeakSecret(policy.FirstStartOf(view, cluster, d.gossip.NeverSeenSeeds(), d.maxReportAge()), view)
 	case boot.PhaseExistingData:
-		return d.secret.refuseWeakSecret(policy.AdoptionOf(view, cluster, d.gossip.NeverSeenSeeds(), d.maxReportAge()), view)
+		return d.secret.RefuseWeakSecret(policy.AdoptionOf(view, cluster, d.gossip.NeverSeenSeeds(), d.maxReportAge()), view)
 	case boot.PhaseDataArrived:
 		return policy.FirstStart{Role: state.RoleUnknown, Reason: policy.ReasonDataAppeared}
 	}

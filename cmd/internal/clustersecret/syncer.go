@@ -1,9 +1,9 @@
-package sidecar
+package clustersecret
 
 import (
-	"bytes"
 	"cmp"
 	"context"
+	"log/slog"
 	"net"
 	"slices"
 	"strconv"
@@ -11,8 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"resilver/cmd/internal/clustersecret"
-	"resilver/gossip"
+	"resilver/cmd/internal/membership"
 	"resilver/gossip/peer"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
@@ -20,41 +19,40 @@ import (
 )
 
 const (
-	// secretBusyInterval is the time between queries of the peers during a rotation or a disagreement.
-	secretBusyInterval = time.Second
-	// secretIdleInterval is the time between queries otherwise.
-	secretIdleInterval = 10 * time.Second
-	// secretQueryTimeout is how long a peer may take to respond.
-	secretQueryTimeout = 2 * time.Second
+	// busyInterval is the time between queries of the peers during a rotation or a disagreement.
+	busyInterval = time.Second
+	// idleInterval is the time between queries otherwise.
+	idleInterval = 10 * time.Second
+	// queryTimeout is how long a peer may take to respond.
+	queryTimeout = 2 * time.Second
 )
 
-const pendingGossipKey = "gossip key rotation in progress"
-
-// secretSync keeps the keyring of a data node or an arbiter in step with the other nodes.
-type secretSync struct {
-	member  *member
-	keyring *clustersecret.Keyring
+// syncer keeps the keyring of a data node or an arbiter in step with the other nodes.
+type syncer struct {
+	roster  membership.Roster
+	logger  *slog.Logger
+	keyring *Keyring
 
 	syncMu    sync.Mutex // keeps older answers from overwriting newer ones
-	lastPeers atomic.Pointer[clustersecret.Peers]
+	lastPeers atomic.Pointer[Peers]
 }
 
-func newSecretSync(m *member) *secretSync {
-	k := &secretSync{member: m, keyring: m.opts.Secret}
-	k.lastPeers.Store(&clustersecret.Peers{})
+func newSyncer(keyring *Keyring, roster membership.Roster, logger *slog.Logger) *syncer {
+	k := &syncer{keyring: keyring, roster: roster, logger: logger}
+	k.lastPeers.Store(&Peers{})
 	return k
 }
 
 // runSync keeps this node's cluster secrets in step with its peers', until ctx is cancelled. Each pass rereads the
 // secret file, and logs new problems with the secret. It queries the peers in every pass while several secrets are
 // valid, no quorum agrees on the secret, or the callback needsQuery returns true. Otherwise it queries them once per
-// secretIdleInterval. After each query it calls onAnswers.
-func (k *secretSync) runSync(ctx context.Context, needsQuery func() bool, onAnswers func(context.Context, clustersecret.Peers)) error {
+// idleInterval. After each query it calls onAnswers.
+func (k *syncer) runSync(ctx context.Context, needsQuery func() bool, onAnswers func(context.Context, Peers)) error {
 	var logged []admin.Finding
 	var queriedAt time.Time
-	for pause := time.Duration(0); retry.Wait(ctx, pause) == nil; pause = secretBusyInterval {
+	for pause := time.Duration(0); retry.Wait(ctx, pause) == nil; pause = busyInterval {
 		isSteady := len(k.keyring.Reload().Valid) == 1 && !needsQuery() && k.keyring.QuorumAgrees(*k.lastPeers.Load())
-		if !isSteady || time.Since(queriedAt) > secretIdleInterval {
+		if !isSteady || time.Since(queriedAt) > idleInterval {
 			onAnswers(ctx, k.syncWithPeers(ctx))
 			queriedAt = time.Now()
 		}
@@ -62,7 +60,7 @@ func (k *secretSync) runSync(ctx context.Context, needsQuery func() bool, onAnsw
 		found := k.lastFindings()
 		for _, f := range found {
 			if !slices.Contains(logged, f) {
-				k.member.opts.Logger.Warn("problem with the cluster secret", "finding", f.Text, "cure", f.Hint)
+				k.logger.Warn("problem with the cluster secret", "finding", f.Text, "cure", f.Hint)
 			}
 		}
 		logged = found
@@ -71,16 +69,16 @@ func (k *secretSync) runSync(ctx context.Context, needsQuery func() bool, onAnsw
 }
 
 // lastFindings returns the problems with the cluster secret, according to the peers' last responses.
-func (k *secretSync) lastFindings() []admin.Finding { return k.keyring.Findings(*k.lastPeers.Load()) }
+func (k *syncer) lastFindings() []admin.Finding { return k.keyring.Findings(*k.lastPeers.Load()) }
 
 // survey asks all nodes which cluster secrets they have, for `resilver secret`. It gets this node's answer from
 // ownStatus, and lists that answer first.
-func (k *secretSync) survey(ctx context.Context, ownStatus func() model.Secrets) admin.Secrets {
+func (k *syncer) survey(ctx context.Context, ownStatus func() model.Secrets) admin.Secrets {
 	k.keyring.Reload()
 	others := k.syncWithPeers(ctx)
 	own := ownStatus()
-	node := k.member.cfg.Node
-	self := clustersecret.Peer{
+	node := k.roster.Config.Node
+	self := Peer{
 		Node:      node.Name,
 		Arbiter:   node.Arbiter,
 		Reachable: true,
@@ -89,7 +87,7 @@ func (k *secretSync) survey(ctx context.Context, ownStatus func() model.Secrets)
 	}
 
 	out := admin.Secrets{Findings: k.keyring.Findings(others)}
-	for _, p := range slices.Concat(clustersecret.Peers{self}, others) {
+	for _, p := range slices.Concat(Peers{self}, others) {
 		n := admin.NodeSecrets{
 			Name:      cmp.Or(p.Node, "?"),
 			Arbiter:   p.Arbiter,
@@ -107,12 +105,12 @@ func (k *secretSync) survey(ctx context.Context, ownStatus func() model.Secrets)
 
 // syncWithPeers queries all peers and updates the keyring from their responses. If that changes this node's
 // certificate, it queries once more, because peers that refused the old certificate may now report a revocation.
-func (k *secretSync) syncWithPeers(ctx context.Context) clustersecret.Peers {
+func (k *syncer) syncWithPeers(ctx context.Context) Peers {
 	k.syncMu.Lock()
 	defer k.syncMu.Unlock()
 
 	for isFirstTry := true; ; isFirstTry = false {
-		k.member.peerPort.ReloadCertificates()
+		k.roster.Port.ReloadCertificates()
 		others := k.queryPeers(ctx)
 		if ctx.Err() != nil {
 			return others // the answers may be incomplete
@@ -122,9 +120,9 @@ func (k *secretSync) syncWithPeers(ctx context.Context) clustersecret.Peers {
 			return others
 		}
 
-		k.member.peerPort.ReloadCertificates()
+		k.roster.Port.ReloadCertificates()
 		own := k.keyring.Status()
-		k.member.opts.Logger.Info("secrets changed", "valid", own.Valid, "uses", own.Active)
+		k.logger.Info("secrets changed", "valid", own.Valid, "uses", own.Active)
 		if !isFirstTry {
 			return others
 		}
@@ -134,20 +132,20 @@ func (k *secretSync) syncWithPeers(ctx context.Context) clustersecret.Peers {
 // queryPeers asks the other Raft members which cluster secrets they have. It also asks the hosts in the configuration
 // key cluster.join if Raft has no members yet, or if a member seems to be down. That member may only have moved to a
 // new address. Gossip cannot find it there if it no longer shares a gossip key with this node.
-func (k *secretSync) queryPeers(ctx context.Context) (peers clustersecret.Peers) {
-	self := k.member
-	members := slices.DeleteFunc(self.roster().Nodes(), func(n admin.Member) bool { return !n.Joined })
+func (k *syncer) queryPeers(ctx context.Context) (peers Peers) {
+	members := slices.DeleteFunc(k.roster.Nodes(), func(n admin.Member) bool { return !n.Joined })
 
 	var addresses []string
 	for _, n := range members {
-		if n.Name != self.cfg.Node.Name {
-			peers = append(peers, clustersecret.Peer{Node: n.Name, Voter: n.Voter, Arbiter: n.Arbiter})
+		if n.Name != k.roster.Config.Node.Name {
+			peers = append(peers, Peer{Node: n.Name, Voter: n.Voter, Arbiter: n.Arbiter})
 			addresses = append(addresses, n.Address)
 		}
 	}
 	if len(members) == 0 || slices.ContainsFunc(members, func(n admin.Member) bool { return !n.Alive }) {
-		for _, seed := range self.gossip.ExpectedSeeds() {
-			address := net.JoinHostPort(hostOf(seed), strconv.Itoa(self.cfg.Cluster.PeerPort))
+		for _, seed := range k.roster.Gossip.ExpectedSeeds() {
+			host, _, _ := net.SplitHostPort(seed)
+			address := net.JoinHostPort(host, strconv.Itoa(k.roster.Config.Cluster.PeerPort))
 			if !slices.Contains(addresses, address) {
 				addresses = append(addresses, address)
 			}
@@ -155,9 +153,9 @@ func (k *secretSync) queryPeers(ctx context.Context) (peers clustersecret.Peers)
 	}
 
 	for _, result := range k.queryAddresses(ctx, addresses) {
-		i := slices.IndexFunc(peers, func(p clustersecret.Peer) bool { return p.Node == result.Node })
+		i := slices.IndexFunc(peers, func(p Peer) bool { return p.Node == result.Node })
 		switch {
-		case len(members) == 0 && result.Node != self.cfg.Node.Name: // before Raft has formed, every node counts as a voter
+		case len(members) == 0 && result.Node != k.roster.Config.Node.Name: // before Raft has formed, every node counts as a voter
 			peers = append(peers, k.peerFromResult(result, true))
 		case i >= 0 && peers[i].Active == "": // a member's first response counts
 			peers[i] = k.peerFromResult(result, peers[i].Voter)
@@ -168,24 +166,24 @@ func (k *secretSync) queryPeers(ctx context.Context) (peers clustersecret.Peers)
 
 // queryAddresses asks the sidecars at the given addresses concurrently which cluster secrets they have. The results are
 // in the order of the addresses.
-func (k *secretSync) queryAddresses(ctx context.Context, addresses []string) []peer.SecretsResult {
-	ctx, cancel := context.WithTimeout(ctx, secretQueryTimeout)
+func (k *syncer) queryAddresses(ctx context.Context, addresses []string) []peer.SecretsResult {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 
 	out := make([]peer.SecretsResult, len(addresses))
 	var requests sync.WaitGroup
 	for i, address := range addresses {
-		requests.Go(func() { out[i] = k.member.peerPort.Client().Secrets(ctx, address) })
+		requests.Go(func() { out[i] = k.roster.Port.Client().Secrets(ctx, address) })
 	}
 	requests.Wait()
 	return out
 }
 
-// peerFromResult converts a peer's answer about its cluster secrets to a [clustersecret.Peer]. The field Active is the
+// peerFromResult converts a peer's answer about its cluster secrets to a [Peer]. The field Active is the
 // ID of the secret that the peer uses. That ID is normally the fingerprint of the CA that signed the peer's
 // certificate.
-func (k *secretSync) peerFromResult(result peer.SecretsResult, isVoter bool) clustersecret.Peer {
-	p := clustersecret.Peer{
+func (k *syncer) peerFromResult(result peer.SecretsResult, isVoter bool) Peer {
+	p := Peer{
 		Node:      result.Node,
 		Voter:     isVoter,
 		Arbiter:   result.Arbiter,
@@ -193,7 +191,7 @@ func (k *secretSync) peerFromResult(result peer.SecretsResult, isVoter bool) clu
 		Active:    result.CAFingerprint,
 		Reported:  result.Reported,
 	}
-	if k.member.cfg.Cluster.TLS.Cert == k.keyring.KeyFilePath(clustersecret.CertFile) || p.Active == "" {
+	if k.roster.Config.Cluster.TLS.Cert == k.keyring.KeyFilePath(CertFile) || p.Active == "" {
 		return p
 	}
 
@@ -206,10 +204,4 @@ func (k *secretSync) peerFromResult(result peer.SecretsResult, isVoter bool) clu
 	return p
 }
 
-// isGossipKeyRotating reports whether a change of the gossip key is still in progress on this node. That is so while
-// gossip accepts more than one key, or does not use the newest key that Raft has recorded.
-func (k *secretSync) isGossipKeyRotating() bool {
-	newest, err := gossip.ParseKeys([]byte(k.member.latestGossipKey()))
-	keyInUse, keyCount := k.member.gossip.KeyringStatus()
-	return err == nil && (keyCount > 1 || !bytes.Equal(keyInUse, newest[0]))
-}
+var errNoSecret = admin.UsageErrorf("only nodes in containers derive their keys from a secret; see docs/certificates.md for how to rotate this cluster's keys")
