@@ -85,3 +85,19 @@ func archiveNameFor(encrypted bool) string {
 	}
 	return archiveName
 }
+
+// SetEvents records which scheduled events are enabled on the primary. status and err are the primary's answer. Unless
+// that shows a writable server, the primary's record in Raft stands in. SetEvents returns err if it has no such record.
+func (m *Manifest) SetEvents(record *state.PrimaryRecord, status *model.SwitchoverStatus, err error) error {
+	switch {
+	case err == nil && status.Observation.Writable():
+		m.Events = status.PrimarySettings.Events
+	case record.ChangeInProgress(): // the events are disabled on all servers now
+		m.Events, err = record.RoleChange.Events, nil
+	case record.CurrentLease() != nil:
+		m.Events, err = record.CurrentLease().Events, nil
+	case err == nil:
+		m.Events = status.PrimarySettings.Events
+	}
+	return err
+}

@@ -2,8 +2,11 @@ package admin
 
 import (
 	"context"
+	"slices"
+	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 )
 
 // RestoreRequest asks for the whole cluster to go back to a backup, through this node.
@@ -48,4 +51,31 @@ func (c *Client) Restore(ctx context.Context, r RestoreRequest) (out RestorePlan
 // TestRestore starts a restore test. It returns once the node has been granted the cluster's rebuild lease.
 func (c *Client) TestRestore(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
 	return c.requestRebuild(ctx, "backup/test", r)
+}
+
+// NewRestorePlan returns what restoring the backup through the node self would do to the cluster. The caller adds
+// the safety checks.
+func NewRestorePlan(
+	clusterName, self string, b model.BackupSummary, view state.View, cluster model.ConsensusState, maxReportAge time.Duration,
+) RestorePlan {
+	plan := RestorePlan{Cluster: clusterName, Node: self, Backup: b}
+	plan.OtherCluster = b.Cluster != plan.Cluster || b.ClusterID != "" && b.ClusterID != cluster.ClusterID
+
+	plan.Others = slices.DeleteFunc(cluster.DataNodes(), func(node string) bool { return node == plan.Node })
+	for _, name := range plan.Others {
+		if n := view.Nodes[name]; !n.Fresh(maxReportAge) || !n.Reachable {
+			plan.Unreachable = append(plan.Unreachable, name)
+		}
+	}
+
+	if primary := cluster.Primary; primary != nil {
+		plan.Primary = primary.Node
+		plan.AwaitsReplica = primary.CommitsNeedReplica()
+		// MariaDB's sequence numbers count transactions only within one history, and a restore starts another.
+		countable := b.ClusterID == cluster.ClusterID && (cluster.Restore == nil || b.Taken.After(cluster.Restore.At.Time))
+		if executed := view.Nodes[primary.Node].Executed; executed != "" && countable {
+			plan.Discards = new(state.CountBeyond(executed, b.Restored()))
+		}
+	}
+	return plan
 }

@@ -120,13 +120,13 @@ func (d *daemon) startRebuild(ctx context.Context, req admin.RebuildRequest) (ad
 	if err := d.validateRebuild(req); err != nil {
 		return admin.RebuildResponse{}, err
 	}
-	backupDir, err := d.checkBackupDestination(ctx, d.currentConfig().Backup, req)
+	backupDir, err := d.keeper.CheckDestination(ctx, d.currentConfig().Backup, req)
 	if err != nil {
 		return admin.RebuildResponse{}, err
 	}
 
 	if req.Trigger == state.TriggerBackup && backupDir == "" {
-		if err := d.checkPlaintext(ctx, d.currentConfig().Backup); err != nil {
+		if err := d.keeper.CheckPlaintext(ctx, d.currentConfig().Backup); err != nil {
 			return admin.RebuildResponse{}, admin.UsageErrorf("%v", err)
 		}
 	}

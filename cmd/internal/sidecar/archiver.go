@@ -19,11 +19,11 @@ func (s *Sidecar) newArchiver() *archiver.Archiver {
 		MaySupply: s.maySupplyArchive,
 		PeerState: s.replicationPeers().State,
 		State:     s.raft.State,
-		Evidence:  s.backupEvidence,
+		Evidence:  s.keeper.Evidence,
 		Update:    s.raft.UpdateBackups,
 		Logger:    s.opts.Logger,
 
-		EncryptingPeers: s.encryptingPeers,
+		EncryptingPeers: s.keeper.EncryptingPeers,
 	})
 }
 

@@ -1,30 +1,35 @@
 package sidecar
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
-	"io/fs"
-	"math"
-	"syscall"
 	"time"
 
 	"resilver/config"
 	"resilver/healing/backup"
-	"resilver/healing/backup/store"
-	"resilver/healing/node/datadir"
+	"resilver/healing/backup/keeper"
 	"resilver/watchdog"
-	"resilver/watchdog/admin"
-	"resilver/watchdog/doctor"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
-const (
-	// storeProbeTimeout limits the check that a backup's destination is writable, for which an operator may be waiting.
-	storeProbeTimeout = 15 * time.Second
-)
+// buildKeeper builds the component that looks after backup.store.
+func (s *Sidecar) buildKeeper() error {
+	s.keeper = keeper.New(keeper.Options{
+		Node:       s.cfg.Node.Name,
+		Cluster:    s.cfg.Cluster.Name,
+		ConfigPath: s.configPath(),
+		Config:     func() config.Backup { return s.currentConfig().Backup },
+		Raft:       s.raft,
+		Gossip:     s.gossip,
+		Logger:     s.opts.Logger,
+	})
+	return nil
+}
+
+func (s *Sidecar) runKeeper(ctx context.Context) error {
+	return s.keeper.Run(ctx, keeper.OwnData{Loop: s.loop, Scanner: s.scanner})
+}
 
 // newBackupScheduler returns the component that takes the backups of backup.schedule.
 func (s *Sidecar) newBackupScheduler(starter watchdog.Starter) *watchdog.BackupScheduler {
@@ -44,99 +49,13 @@ func (s *Sidecar) newBackupScheduler(starter watchdog.Starter) *watchdog.BackupS
 			return cron, parsed
 		},
 		Config:       func() any { return s.currentConfig() },
-		CheckStore:   s.checkBackupStore,
+		CheckStore:   s.keeper.CheckStore,
 		View:         s.gossip.View,
 		State:        s.raft.State,
 		Update:       s.raft.UpdateBackups,
 		MaxReportAge: s.maxReportAge,
 	}
 }
-
-// checkBackupDestination checks that the requested backup could be saved. It returns the directory of --to, or "" for a
-// backup into backup.store and for other requests.
-func (s *Sidecar) checkBackupDestination(ctx context.Context, cfg config.Backup, req admin.RebuildRequest) (dir string, err error) {
-	switch {
-	case req.Trigger != state.TriggerBackup:
-		return "", nil
-	case req.To == "" && cfg.Store == "":
-		return "", admin.UsageErrorf("backup.store is not set: set it to a directory or to s3://BUCKET/PREFIX in %s, and run `resilver install`; or use --to with one of backup.dirs", s.configPath())
-	case req.To == "":
-		if err := s.checkWritable(ctx, cfg); err != nil {
-			return "", admin.UsageErrorf("%v", err)
-		}
-		return "", nil
-	case len(cfg.Dirs) == 0:
-		return "", admin.UsageErrorf("--to needs a directory in backup.dirs: add one in %s, and run `resilver install`", s.configPath())
-	}
-
-	resolved, err := datadir.ResolveBackupDir(req.To, cfg.Dirs)
-	if err != nil {
-		return "", admin.UsageErrorf("--to: %v; it must be an existing directory in backup.dirs that is not world-writable", err)
-	}
-	if err := s.checkWritable(ctx, config.Backup{Store: resolved.Path}); err != nil {
-		return "", admin.UsageErrorf("--to: %v", err)
-	}
-	return resolved.Path, nil
-}
-
-// checkBackupStore returns an error, with a fix, unless this node can write to backup.store.
-func (s *Sidecar) checkBackupStore(ctx context.Context) error {
-	cfg := s.currentConfig().Backup
-	if err := s.checkWritable(ctx, cfg); err != nil {
-		return err
-	}
-	return s.checkPlaintext(ctx, cfg)
-}
-
-// checkWritable returns an error, with a fix, unless this node can use cfg.Store.
-func (s *Sidecar) checkWritable(ctx context.Context, cfg config.Backup) error {
-	_, err := s.probeStore(ctx, cfg)
-	return err
-}
-
-// probeStore is like checkWritable, and also returns what the probe has found out.
-func (s *Sidecar) probeStore(ctx context.Context, cfg config.Backup) (result store.ProbeResult, _ error) {
-	ctx, cancel := context.WithTimeout(ctx, storeProbeTimeout)
-	defer cancel()
-
-	repo, err := backup.Open(cfg)
-	if err == nil {
-		result, err = repo.Probe(ctx)
-	}
-	if err == nil {
-		return result, nil
-	}
-
-	_, _, isS3 := cfg.Bucket()
-	for !isS3 && errors.Unwrap(err) != nil {
-		err = errors.Unwrap(err) // the name of the probe file is of no interest
-	}
-
-	node := s.cfg.Node.Name
-	fix := "mount the directory read-write if it is a mount, then run `resilver install` on " + node + ", which creates it and lets the sidecar write to it"
-	switch {
-	case errors.Is(err, store.ErrPermissionMissing):
-		fix = "grant it to the credentials of backup.s3 on " + node + "; docs/object-stores.md has a policy"
-	case isS3:
-		fix = "check the bucket and the keys of backup.s3 on " + node + ", then run `systemctl reload resilver`"
-	case errors.Is(err, fs.ErrPermission):
-		fix = "let the sidecar's user on " + node + " write to the directory; an NFS export may need no_root_squash"
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		fix = "add space, or delete old backups"
-	case ctx.Err() != nil:
-		fix = "check the mount on " + node
-	}
-	verb := "write to"
-	if result.Written {
-		verb = "use"
-	}
-	return result, &unwritableError{problem: fmt.Sprintf("cannot %s %s: %s", verb, cfg.Store, state.OneLine(err.Error())), fix: fix}
-}
-
-// unwritableError says why a backup's destination is unusable, and how to fix that.
-type unwritableError struct{ problem, fix string }
-
-func (e *unwritableError) Error() string { return e.problem + ". Fix: " + e.fix }
 
 // describeServers adds to a backup's manifest what a restore needs to know about this node's server and the primary.
 // It adds what it can, even if it returns an error.
@@ -156,50 +75,29 @@ func (s *Sidecar) describeServers(ctx context.Context, m *backup.Manifest) error
 	}
 
 	status, err := primary.SwitchoverStatus(ctx, record.Node)
-	switch {
-	case err == nil && status.Observation.Writable():
-		m.Events = status.PrimarySettings.Events
-	case record.ChangeInProgress(): // the events are disabled on all servers now
-		m.Events, err = record.RoleChange.Events, nil
-	case record.CurrentLease() != nil:
-		m.Events, err = record.CurrentLease().Events, nil
-	case err == nil:
-		m.Events = status.PrimarySettings.Events
-	}
-	return errors.Join(optionsErr, pluginsErr, err)
+	return errors.Join(optionsErr, pluginsErr, m.SetEvents(record, &status, err))
 }
 
-// backupFindings checks backup.store for `resilver doctor`. It reports problems as warnings, because a failed doctor
-// check can keep the node from starting to heal.
-func (s *Sidecar) backupFindings(ctx context.Context) (found doctor.Findings) {
-	const id = "backup-store"
-	cfg := s.currentConfig().Backup
-	if cfg.Store == "" {
-		return nil
+// primarySettingsTimeout leaves time for the rest of a manifest if the primary does not answer.
+const primarySettingsTimeout = 10 * time.Second
+
+// describeSettings adds the primary's settings to a manifest, because the transactions that a restore replays run there
+// first. If the primary is down or runs release 0.6, this node's stand in. primary may be nil.
+func (s *Sidecar) describeSettings(ctx context.Context, m *backup.Manifest, primary *state.PrimaryRecord) error {
+	if primary != nil && primary.Node != s.cfg.Node.Name {
+		ctx, cancel := context.WithTimeout(ctx, primarySettingsTimeout)
+		defer cancel()
+		settings, err := s.peerPort.Client().DataSettings(ctx, primary.Node)
+		if err == nil {
+			m.SetSettings(settings)
+			return nil
+		}
+		s.opts.Logger.Warn("cannot read the primary's settings; the backup records this node's instead", "error", err)
 	}
 
-	probed, err := s.probeStore(ctx, cfg)
-	if unwritable, ok := errors.AsType[*unwritableError](err); ok {
-		found.Warn(id, unwritable.problem, unwritable.fix)
-	} else if expiryErr := *cmp.Or(s.backupStore.expiryErr.Load(), new(error)); expiryErr != nil {
-		found.Warn(id, "expired backups were not deleted: "+expiryErr.Error(), "let "+s.cfg.Node.Name+" list and delete objects in "+cfg.Store+"; resilver tries again after the next scheduled backup")
+	settings, err := s.server.DataSettings(ctx)
+	if err == nil {
+		m.SetSettings(settings)
 	}
-
-	if probed.NoCleanup != nil {
-		found.Warn(id, "the parts of a killed upload would stay in "+cfg.Store+": "+state.OneLine(probed.NoCleanup.Error()),
-			"grant the permission, and add a lifecycle rule that aborts incomplete multipart uploads")
-	}
-	if probed.Overwrites && cfg.ArchiveBinlogs {
-		found.Warn(id, "the server of "+cfg.Store+" has no conditional writes (If-None-Match), which the binary log archive needs",
-			"use a store that has them, or set `backup.archive_binlogs: false`; full backups work here")
-	}
-	if needed := cfg.LongestRetention(time.Now()); probed.Lifetime > 0 && probed.Lifetime < needed {
-		days := func(d time.Duration) int { return int(math.Ceil(d.Hours() / 24)) }
-		found.Warn(id, fmt.Sprintf("a lifecycle rule deletes the objects in %s after %d days, but the backup settings need them for %d", cfg.Store, days(probed.Lifetime), days(needed)),
-			"remove the rule, because resilver deletes expired backups itself, or make it longer")
-	}
-	if len(found) == 0 {
-		found.Pass(id, "%s is writable", cfg.Store)
-	}
-	return found
+	return err
 }

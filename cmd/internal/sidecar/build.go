@@ -8,6 +8,7 @@ import (
 
 	"resilver/config"
 	"resilver/config/secret"
+	"resilver/healing/backup/keeper"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/node/service"
 	"resilver/healing/rebuild/boot"
@@ -156,7 +157,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Node:      s.cfg.Node.Name,
 		Zone:      s.cfg.Node.Zone,
 		MayDonate: s.cfg.Node.Donor,
-		Backup:    backupSettingsOf(s.cfg.Backup),
+		Backup:    keeper.SettingsOf(s.cfg.Backup),
 		Interval:  s.cfg.Probe.Interval,
 		Timeout:   s.cfg.Probe.Timeout,
 		BootTime:  proc.InitStartTime(),

@@ -27,8 +27,8 @@ import (
 func (d *daemon) Doctor(ctx context.Context) (admin.Doctor, error) {
 	result := d.runDoctor(ctx, true)
 	// These are only warnings. The heal gate, on which automatic failover depends, must not wait for the store.
-	result.Findings = append(result.Findings, d.backupFindings(ctx)...)
-	result.Findings = append(result.Findings, d.backupSettingsFindings(ctx)...)
+	result.Findings = append(result.Findings, d.keeper.StoreFindings(ctx)...)
+	result.Findings = append(result.Findings, d.keeper.SettingsFindings(ctx)...)
 	return result, nil
 }
 

@@ -1,48 +1,13 @@
 package sidecar
 
 import (
-	"errors"
-	"os"
-	"path/filepath"
-	"strings"
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"resilver/config"
-	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
-
-// TestBackupsAreLimitedToConfiguredDirectories also checks that a drill needs no directory.
-func TestBackupsAreLimitedToConfiguredDirectories(t *testing.T) {
-	dir, err := filepath.EvalSymlinks(t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	if err := os.Mkdir(filepath.Join(dir, "weekly"), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	for _, c := range []struct {
-		trigger, to string
-		dirs        []string
-		want, no    string
-	}{
-		{state.TriggerDrill, "", nil, "", ""},
-		{state.TriggerBackup, dir, nil, "", "backup.dirs"},
-		{state.TriggerBackup, "", []string{dir}, "", "backup.store is not set"},
-		{state.TriggerBackup, dir, []string{filepath.Join(dir, "weekly")}, "", "is outside the allowed directories"},
-		{state.TriggerBackup, filepath.Join(dir, "weekly"), []string{dir}, filepath.Join(dir, "weekly"), ""},
-	} {
-		d := &daemon{&Sidecar{member: member{cfg: &config.Config{Backup: config.Backup{Dirs: c.dirs}}}}}
-		got, err := d.checkBackupDestination(t.Context(), d.cfg.Backup, admin.RebuildRequest{Trigger: c.trigger, To: c.to})
-		var no *admin.Error
-		if got != c.want || (c.no == "") != (err == nil) || err != nil && (!errors.As(err, &no) || no.Code != admin.CodeUsage || !strings.Contains(no.Message, c.no)) {
-			t.Errorf("%+v: %q, %v", c, got, err)
-		}
-	}
-}
 
 // TestCloneTimeIsEstimatedFromRecordedRate also checks that a record without bytes or without a clone duration gives no
 // estimate.

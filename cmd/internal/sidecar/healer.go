@@ -144,9 +144,7 @@ func (s *Sidecar) afterRebuild(rec model.Record) {
 	s.contents.invalidate()
 	s.errantDetector.Reset()
 	s.metrics.recordOutcome(rec)
-	if rec.IsScheduledBackup() && rec.Outcome == model.Passed {
-		s.backupStore.expiryDue.Store(true)
-	}
+	s.keeper.RecordOutcome(rec)
 	s.loop.TriggerProbe()
 }
 

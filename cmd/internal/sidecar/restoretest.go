@@ -4,13 +4,9 @@ import (
 	"context"
 	"errors"
 
-	"resilver/config"
-	"resilver/healing/backup"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
-	"resilver/watchdog/policy"
-	"resilver/watchdog/state"
 )
 
 // newTestScheduler returns the component that runs the restore tests of backup.test_schedule.
@@ -31,7 +27,7 @@ func (s *Sidecar) newTestScheduler(starter watchdog.Starter) *watchdog.TestSched
 			}
 			return cron, parsed
 		},
-		Request: s.restoreTestRequest,
+		Request: s.keeper.RestoreTestRequest,
 		State:   s.raft.State,
 		Update:  s.raft.UpdateBackups,
 	}
@@ -47,7 +43,7 @@ func (d *daemon) startRestoreTest(ctx context.Context, req admin.RebuildRequest)
 			"to test a backup in another place, run `resilver restore PATH --to DIR --serve`", d.configPath())
 	}
 
-	policyReq, err := d.restoreTestRequest(ctx)
+	policyReq, err := d.keeper.RestoreTestRequest(ctx)
 	if missing, ok := errors.AsType[*watchdog.MissingKeysError](err); ok {
 		return admin.RebuildResponse{}, admin.Refuse([]model.Guard{{ID: "encryption", Verdict: model.Fail, Value: "no identity", Want: "an age identity",
 			Reason: "not tested: " + missing.Reason, Hint: "run `resilver backup test` on a replica that has backup.age.identity_file"}})
@@ -68,33 +64,4 @@ func (d *daemon) startRestoreTest(ctx context.Context, req admin.RebuildRequest)
 		return admin.RebuildResponse{}, explainLeaseRefusal(decision, refusal, policyReq.GuardHint(refusal.Guard, d.cfg.Node.Name))
 	}
 	return admin.RebuildResponse{ID: record.ID, Token: record.Token}, err
-}
-
-// restoreTestRequest returns the request for a test that begins with the backup that a restore would use. Damage is no
-// error here: the test is to find it again, and so to record a failure.
-func (s *Sidecar) restoreTestRequest(ctx context.Context) (policy.RebuildRequest, error) {
-	ctx, cancel := context.WithTimeout(ctx, storeListTimeout)
-	defer cancel()
-
-	evidence := s.backupEvidence()
-	if evidence.ClusterID == "" { // the sidecar has only just started
-		return policy.RebuildRequest{}, model.ErrNoQuorum
-	}
-	summary, err := s.planRestoreTest(ctx, s.currentConfig().Backup, evidence)
-	if errors.Is(err, backup.ErrIdentity) {
-		for inner := errors.Unwrap(err); errors.Unwrap(inner) != nil; inner = errors.Unwrap(err) {
-			err = inner // which object was read is of no interest
-		}
-		err = &watchdog.MissingKeysError{Reason: err.Error()}
-	}
-	// Even a scheduled test is an operator's request, and changes no server. It therefore also runs in observe mode.
-	return policy.RebuildRequest{Kind: state.KindRestoreTest, Manual: true, Restore: &summary}, err
-}
-
-func (s *Sidecar) planRestoreTest(ctx context.Context, cfg config.Backup, evidence model.BackupEvidence) (model.BackupSummary, error) {
-	repo, err := s.backupStore.session.Reopen(cfg)
-	if err != nil {
-		return model.BackupSummary{}, err
-	}
-	return (&backup.Test{Repository: repo, Evidence: evidence}).Newest(ctx)
 }

@@ -14,7 +14,6 @@ import (
 
 // buildScan builds the scanner, which compares this node's rows with the primary's.
 func (s *Sidecar) buildScan() (err error) {
-	s.backupStore.wake = make(chan struct{}, 1)
 	s.scanner, err = scan.New(scan.Options{
 		Replication:     s.replication,
 		LeaveSemiSync:   s.leaveSemiSync,
@@ -34,7 +33,7 @@ func (s *Sidecar) buildScan() (err error) {
 		State:           s.peerPort.Client().State,
 		AfterCrash:      s.unverifiedCrashForScan,
 		LastCrash:       s.crashes.LastCrash,
-		Examined:        s.backupStore.wakeUp,
+		Examined:        s.keeper.WakeUp,
 		Failpoint:       s.opts.Failpoint,
 		Logger:          s.opts.Logger,
 	})

@@ -15,7 +15,7 @@
 //   - secret*.go: the cluster secret of nodes in containers; gossipkey.go: rotation of the gossip key
 //   - admin.go: the commands that plan and start rebuilds; accept.go, status.go, history.go, nodes.go, restart.go and
 //     doctor*.go serve the commands of those names
-//   - backup.go: wiring of scheduled backups, and the checks and upkeep of their store
+//   - backup.go: wiring of scheduled backups and of their store
 //   - shutdown.go: the switchover before a planned stop of mysqld
 //   - peerapi.go, checksums.go, contents.go: requests from other sidecars
 //   - metrics.go: the components' metrics, except those of gossip and Raft, which have their own
@@ -39,6 +39,7 @@ import (
 	"resilver/config"
 	"resilver/config/secret"
 	"resilver/healing"
+	"resilver/healing/backup/keeper"
 	"resilver/healing/clone/donor"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/node/replication"
@@ -129,7 +130,7 @@ type Sidecar struct {
 	donor             *donor.Donor
 	donorServer       *donor.Mysqld // the local mysqld, as package donor sees it
 	donorRate         *rate.Limiter // limits the bytes per second that this node sends as a donor
-	backupStore       backupStoreState
+	keeper            *keeper.Keeper
 
 	// Checks of the data.
 	historyLoss     *historyloss.Detector
@@ -211,6 +212,7 @@ func newSidecar(cfg *config.Config, opts Options) (*Sidecar, error) {
 		s.buildHealGate,
 		s.buildGossip,
 		s.buildSecret,
+		s.buildKeeper,
 		s.buildDonor,
 		s.buildRecorder,
 		s.buildDataless,
@@ -288,7 +290,7 @@ func (s *Sidecar) backgroundTasks() []func(context.Context) error {
 		drills.Run,
 		s.newBackupScheduler(starter).Run,
 		s.newTestScheduler(starter).Run,
-		s.maintainBackupStore,
+		s.runKeeper,
 		s.newArchiver().Run,
 		s.healGate.run,
 		s.recorder.Run,

@@ -1,9 +1,18 @@
-package sidecar
+// Package keeper looks after backup.store for a running sidecar. It takes no backup and restores none.
+//
+//	keeper.go       keeps the store and Raft in agreement, and expires old backups (start here)
+//	destination.go  checks that a backup could be saved
+//	settings.go     compares the nodes' backup settings, and refuses a plain backup in a cluster that encrypts
+//	restore.go      finds the data for a restore or a restore test
+//
+// Of healing, it may import only backup and node.
+package keeper
 
 import (
 	"context"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -14,6 +23,7 @@ import (
 	"resilver/config"
 	"resilver/healing/backup"
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/stall"
 )
@@ -29,14 +39,41 @@ const (
 	storeTick         = 5 * time.Second
 )
 
-// backupStoreState is what the sidecar remembers about its work on backup.store.
-type backupStoreState struct {
+// Raft is the cluster's record of its backups.
+type Raft interface {
+	State() model.ConsensusState
+	CatchUp(ctx context.Context) bool
+	UpdateBackups(ctx context.Context, update model.BackupUpdate) error
+}
+
+// Options configure a [Keeper].
+type Options struct {
+	Node       string
+	Cluster    string
+	ConfigPath string // for messages
+	// Config returns the backup settings that are in effect.
+	Config func() config.Backup
+	Raft   Raft
+	Gossip interface{ View() state.View }
+	Logger *slog.Logger
+}
+
+// OwnData says whether this node's data may differ from the primary's.
+type OwnData struct {
+	Loop    interface{ State() state.State }
+	Scanner interface{ Drifts() []model.Drift }
+}
+
+// Keeper does a node's work on backup.store.
+type Keeper struct {
+	opts Options
+
 	expiryDue atomic.Bool // a scheduled backup of this node has succeeded
 	expiryErr atomic.Pointer[error]
 	wake      chan struct{}
 	session   backup.Session // for all routine requests but the archiver's
 
-	// The rest is used only by maintainBackupStore.
+	// The rest is used only by Run.
 	sentDrifts    []model.Drift
 	heldFor       string // the newest backup when holdPeriodicBackups last ran
 	holdNotBefore time.Time
@@ -45,19 +82,29 @@ type backupStoreState struct {
 	seen          string // the last backup that Raft named as the newest, and that a listing had
 }
 
-// wakeUp ends the current or the next wait of maintainBackupStore.
-func (b *backupStoreState) wakeUp() {
+// New returns a Keeper. It does not open the store.
+func New(opts Options) *Keeper { return &Keeper{opts: opts, wake: make(chan struct{}, 1)} }
+
+// RecordOutcome lets old backups expire if rec is a scheduled backup that has succeeded.
+func (k *Keeper) RecordOutcome(rec model.Record) {
+	if rec.IsScheduledBackup() && rec.Outcome == model.Passed {
+		k.expiryDue.Store(true)
+	}
+}
+
+// WakeUp ends the current or the next wait of Run.
+func (k *Keeper) WakeUp() {
 	select {
-	case b.wake <- struct{}{}:
+	case k.wake <- struct{}{}:
 	default:
 	}
 }
 
 // wait waits for the next tick, and returns false if ctx ends first.
-func (b *backupStoreState) wait(ctx context.Context) bool {
+func (k *Keeper) wait(ctx context.Context) bool {
 	select {
 	case <-ctx.Done():
-	case <-b.wake:
+	case <-k.wake:
 	case <-time.After(retry.UntilNextTick(storeTick)):
 	}
 	return ctx.Err() == nil
@@ -69,41 +116,40 @@ type listingSubject struct {
 	evidence model.BackupEvidence
 }
 
-// backupEvidence returns what the cluster knows against its backups.
-func (s *Sidecar) backupEvidence() model.BackupEvidence {
-	return model.BackupEvidenceOf(s.raft.State(), s.gossip.View())
+// Evidence returns what the cluster knows against its backups.
+func (k *Keeper) Evidence() model.BackupEvidence {
+	return model.BackupEvidenceOf(k.opts.Raft.State(), k.opts.Gossip.View())
 }
 
-// maintainBackupStore keeps the store and Raft in agreement about the backups. It reports this node's drift, writes the
+// Run keeps the store and Raft in agreement about the backups. It reports this node's drift, writes the
 // cluster's into the store, corrects the newest backup, and deletes expired ones after each scheduled backup of this node.
-func (s *Sidecar) maintainBackupStore(ctx context.Context) error {
-	own := &s.backupStore
-	for own.wait(ctx) {
-		cfg, cluster := s.currentConfig().Backup, s.raft.State()
+func (k *Keeper) Run(ctx context.Context, data OwnData) error {
+	for k.wait(ctx) {
+		cfg, cluster := k.opts.Config(), k.opts.Raft.State()
 		if !cluster.Quorum || cluster.ClusterID == "" || cfg.Store == "" && cluster.Backups.Newest == nil {
 			continue
 		}
 
-		periodic := time.Since(own.listedAt) >= listInterval(s.cfg.Node.Name, cfg, cluster)
-		if err := s.reportDrift(ctx, cluster, periodic); err != nil && ctx.Err() == nil {
-			s.opts.Logger.Warn("cannot record that backups from this node may have wrong rows", "error", err)
+		periodic := time.Since(k.listedAt) >= listInterval(k.opts.Node, cfg, cluster)
+		if err := k.reportDrift(ctx, data, cluster, periodic); err != nil && ctx.Err() == nil {
+			k.opts.Logger.Warn("cannot record that backups from this node may have wrong rows", "error", err)
 		}
 
-		subject := listingSubject{cluster.Backups.NewestID(), s.backupEvidence()}
-		if (periodic || !reflect.DeepEqual(subject, own.listedFor)) && s.raft.CatchUp(ctx) {
-			own.listedAt, own.listedFor = time.Now(), subject
-			if err := s.judgeBackups(ctx, cfg); err != nil && ctx.Err() == nil {
-				own.session.Reconnect()
-				s.opts.Logger.Warn("cannot check the backups in the store", "error", err)
+		subject := listingSubject{cluster.Backups.NewestID(), k.Evidence()}
+		if (periodic || !reflect.DeepEqual(subject, k.listedFor)) && k.opts.Raft.CatchUp(ctx) {
+			k.listedAt, k.listedFor = time.Now(), subject
+			if err := k.judgeBackups(ctx, cfg); err != nil && ctx.Err() == nil {
+				k.session.Reconnect()
+				k.opts.Logger.Warn("cannot check the backups in the store", "error", err)
 			}
 		}
 
-		s.holdPeriodicBackups(ctx, cfg, cluster)
-		if cfg.Store != "" && own.expiryDue.Swap(false) {
-			err := s.expireBackups(ctx, cfg)
-			own.expiryErr.Store(&err)
+		k.holdPeriodicBackups(ctx, cfg, cluster)
+		if cfg.Store != "" && k.expiryDue.Swap(false) {
+			err := k.expireBackups(ctx, cfg)
+			k.expiryErr.Store(&err)
 			if err != nil {
-				s.opts.Logger.Warn("cannot delete expired backups", "error", err)
+				k.opts.Logger.Warn("cannot delete expired backups", "error", err)
 			}
 		}
 	}
@@ -122,25 +168,25 @@ func listInterval(self string, cfg config.Backup, cluster model.ConsensusState) 
 
 // reportDrift records in Raft when this node's data may have differed from the primary's. A leader of an older release
 // ignores that, so the same report is repeated only if again is set.
-func (s *Sidecar) reportDrift(ctx context.Context, cluster model.ConsensusState, again bool) error {
-	drifts := model.DriftsOf(s.cfg.Node.Name, cluster, s.loop.State(), s.scanner.Drifts())
+func (k *Keeper) reportDrift(ctx context.Context, data OwnData, cluster model.ConsensusState, again bool) error {
+	drifts := model.DriftsOf(k.opts.Node, cluster, data.Loop.State(), data.Scanner.Drifts())
 	same := func(other []model.Drift) bool { return slices.EqualFunc(drifts, other, model.Drift.Equal) }
-	if same(cluster.Backups.Drifts[s.cfg.Node.Name]) || !again && same(s.backupStore.sentDrifts) {
+	if same(cluster.Backups.Drifts[k.opts.Node]) || !again && same(k.sentDrifts) {
 		return nil
 	}
 
-	err := s.raft.UpdateBackups(ctx, model.BackupUpdate{Drifts: drifts})
+	err := k.opts.Raft.UpdateBackups(ctx, model.BackupUpdate{Drifts: drifts})
 	if err == nil {
-		s.backupStore.sentDrifts = drifts
+		k.sentDrifts = drifts
 	}
 	return err
 }
 
 // holdPeriodicBackups marks the weekly and monthly backups after each backup of any node. The node that takes and expires
 // the backups may lack the settings, or run 0.6.
-func (s *Sidecar) holdPeriodicBackups(ctx context.Context, cfg config.Backup, cluster model.ConsensusState) {
-	own, newest := &s.backupStore, cluster.Backups.NewestID()
-	if cfg.Store == "" || cfg.KeepWeekly+cfg.KeepMonthly == 0 || newest == own.heldFor || time.Now().Before(own.holdNotBefore) {
+func (k *Keeper) holdPeriodicBackups(ctx context.Context, cfg config.Backup, cluster model.ConsensusState) {
+	newest := cluster.Backups.NewestID()
+	if cfg.Store == "" || cfg.KeepWeekly+cfg.KeepMonthly == 0 || newest == k.heldFor || time.Now().Before(k.holdNotBefore) {
 		return
 	}
 	limited, cancel := context.WithTimeout(ctx, expireTimeout)
@@ -151,43 +197,43 @@ func (s *Sidecar) holdPeriodicBackups(ctx context.Context, cfg config.Backup, cl
 		err = repo.HoldPeriodic(limited, cluster.ClusterID, cfg, time.Now())
 	}
 	if err == nil {
-		own.heldFor = newest
+		k.heldFor = newest
 	} else if ctx.Err() == nil {
-		own.holdNotBefore = time.Now().Add(holdRetryInterval)
-		s.opts.Logger.Warn("cannot mark the weekly and monthly backups in the store", "error", err)
+		k.holdNotBefore = time.Now().Add(holdRetryInterval)
+		k.opts.Logger.Warn("cannot mark the weekly and monthly backups in the store", "error", err)
 	}
 }
 
-func (s *Sidecar) expireBackups(ctx context.Context, cfg config.Backup) error {
+func (k *Keeper) expireBackups(ctx context.Context, cfg config.Backup) error {
 	ctx, cancel := context.WithTimeout(ctx, expireTimeout)
 	defer cancel()
 
-	repo, err := s.backupStore.session.Reopen(cfg)
+	repo, err := k.session.Reopen(cfg)
 	if err != nil {
 		return err
 	}
-	if err := s.holdBackupsBeforeRestores(ctx, repo); err != nil {
+	if err := k.holdBackupsBeforeRestores(ctx, repo); err != nil {
 		return err
 	}
-	clusterID := s.raft.State().ClusterID
+	clusterID := k.opts.Raft.State().ClusterID
 	if err := repo.HoldPeriodic(ctx, clusterID, cfg, time.Now()); err != nil {
 		return err
 	}
 	deleted, err := repo.Expire(ctx, clusterID, cfg.Keep, time.Now())
 	if len(deleted) > 0 {
-		s.opts.Logger.Info("deleted expired backups", "ids", deleted)
+		k.opts.Logger.Info("deleted expired backups", "ids", deleted)
 	}
 	return errors.Join(err, repo.ExpireTimelines(ctx, clusterID, cfg.Keep, time.Now()))
 }
 
 // judgeBackups lists the store, writes into it which backups may have a donor's drift, and updates Raft if that names the
 // wrong backup as the newest.
-func (s *Sidecar) judgeBackups(ctx context.Context, cfg config.Backup) error {
+func (k *Keeper) judgeBackups(ctx context.Context, cfg config.Backup) error {
 	ctx, cancel := context.WithTimeout(ctx, storeListTimeout)
 	defer cancel()
 
-	cluster, evidence := s.raft.State(), s.backupEvidence()
-	listed, err := s.listStore(ctx, cfg)
+	cluster, evidence := k.opts.Raft.State(), k.Evidence()
+	listed, err := k.listStore(ctx, cfg)
 	if err != nil {
 		return err
 	}
@@ -203,20 +249,20 @@ func (s *Sidecar) judgeBackups(ctx context.Context, cfg config.Backup) error {
 
 	recorded := cluster.Backups.NewestID()
 	if slices.ContainsFunc(listed, func(b *backup.Backup) bool { return b.ID == recorded }) {
-		s.backupStore.seen = recorded
+		k.seen = recorded
 	}
-	if !replacesNewestBackup(found, cluster, s.cfg.Node.Name, s.backupStore.seen) {
+	if !replacesNewestBackup(found, cluster, k.opts.Node, k.seen) {
 		return driftErr
 	}
-	return errors.Join(driftErr, s.raft.UpdateBackups(ctx, model.BackupUpdate{Found: &model.FoundBackup{Newest: found, Replaces: recorded}}))
+	return errors.Join(driftErr, k.opts.Raft.UpdateBackups(ctx, model.BackupUpdate{Found: &model.FoundBackup{Newest: found, Replaces: recorded}}))
 }
 
 // listStore returns the backups in backup.store. It has none if it is not set, or is a directory that does not exist.
-func (s *Sidecar) listStore(ctx context.Context, cfg config.Backup) ([]*backup.Backup, error) {
+func (k *Keeper) listStore(ctx context.Context, cfg config.Backup) ([]*backup.Backup, error) {
 	if cfg.Store == "" {
 		return nil, nil
 	}
-	repo, err := s.backupStore.session.Open(cfg)
+	repo, err := k.session.Open(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -249,4 +295,20 @@ func replacesNewestBackup(found *model.StoredBackup, cluster model.ConsensusStat
 		return true
 	}
 	return recorded.Node == self || recorded.ID == seen || !slices.Contains(cluster.Members, recorded.Node)
+}
+
+// holdBackupsBeforeRestores marks in the store that the last backup before each restore stays. It runs before every expiry,
+// so a store that was unreachable during the restore, or is local to this node, loses nothing.
+func (k *Keeper) holdBackupsBeforeRestores(ctx context.Context, repo *backup.Repository) error {
+	restore := k.opts.Raft.State().Restore
+	if restore == nil {
+		return nil
+	}
+	backups, err := repo.List(ctx)
+	for _, b := range backups {
+		if slices.Contains(restore.KeptBackups, b.ID) {
+			err = errors.Join(err, b.Hold(ctx, "the last backup before a restore"))
+		}
+	}
+	return err
 }

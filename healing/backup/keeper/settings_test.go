@@ -1,4 +1,4 @@
-package sidecar
+package keeper
 
 import (
 	"strings"
@@ -46,7 +46,7 @@ func TestBackupSettingsAreCompared(t *testing.T) {
 		c.db3(&db3)
 		view := state.View{Nodes: map[string]state.NodeView{"db4": {HasReport: true}}} // of an older release
 		for node, cfg := range map[string]config.Backup{"db1": c.others, "db2": c.others, "db3": db3} {
-			view.Nodes[node] = state.NodeView{Report: state.Report{Backup: backupSettingsOf(cfg)}}
+			view.Nodes[node] = state.NodeView{Report: state.Report{Backup: SettingsOf(cfg)}}
 		}
 
 		found := admin.BackupDifferencesOf("orders", view)

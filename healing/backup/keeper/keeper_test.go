@@ -1,6 +1,8 @@
-package sidecar
+package keeper
 
 import (
+	"errors"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,14 +15,14 @@ import (
 )
 
 func TestUnusableStoreIsRefusedWithItsFix(t *testing.T) {
-	s := &Sidecar{member: member{cfg: &config.Config{Node: config.Node{Name: "db2"}}}}
+	k := New(Options{Node: "db2"})
 	request := admin.RebuildRequest{Trigger: state.TriggerBackup}
 	dir := t.TempDir()
 
-	if _, err := s.checkBackupDestination(t.Context(), config.Backup{Store: dir}, request); err != nil {
+	if _, err := k.CheckDestination(t.Context(), config.Backup{Store: dir}, request); err != nil {
 		t.Errorf("a writable store: %v", err)
 	}
-	_, err := s.checkBackupDestination(t.Context(), config.Backup{Store: filepath.Join(dir, "missing")}, request)
+	_, err := k.CheckDestination(t.Context(), config.Backup{Store: filepath.Join(dir, "missing")}, request)
 	if err == nil || !strings.Contains(err.Error(), "`resilver install` on db2") {
 		t.Errorf("a missing store: %v", err)
 	}
@@ -73,6 +75,34 @@ func TestOnlyThePrimaryWatchesABucket(t *testing.T) {
 	}{{"db1", "s3://backups/orders", 5 * time.Minute}, {"db2", "s3://backups/orders", time.Hour}, {"db2", "/mnt/backups", 5 * time.Minute}} {
 		if got := listInterval(c.node, config.Backup{Store: c.store, ArchiveInterval: time.Minute}, cluster); got != c.want {
 			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+// TestBackupsAreLimitedToConfiguredDirectories also checks that a drill needs no directory.
+func TestBackupsAreLimitedToConfiguredDirectories(t *testing.T) {
+	dir, err := filepath.EvalSymlinks(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Mkdir(filepath.Join(dir, "weekly"), 0o755); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		trigger, to string
+		dirs        []string
+		want, no    string
+	}{
+		{state.TriggerDrill, "", nil, "", ""},
+		{state.TriggerBackup, dir, nil, "", "backup.dirs"},
+		{state.TriggerBackup, "", []string{dir}, "", "backup.store is not set"},
+		{state.TriggerBackup, dir, []string{filepath.Join(dir, "weekly")}, "", "is outside the allowed directories"},
+		{state.TriggerBackup, filepath.Join(dir, "weekly"), []string{dir}, filepath.Join(dir, "weekly"), ""},
+	} {
+		got, err := New(Options{}).CheckDestination(t.Context(), config.Backup{Dirs: c.dirs}, admin.RebuildRequest{Trigger: c.trigger, To: c.to})
+		var no *admin.Error
+		if got != c.want || (c.no == "") != (err == nil) || err != nil && (!errors.As(err, &no) || no.Code != admin.CodeUsage || !strings.Contains(no.Message, c.no)) {
+			t.Errorf("%+v: %q, %v", c, got, err)
 		}
 	}
 }

@@ -1,4 +1,4 @@
-package sidecar
+package keeper
 
 import (
 	"context"
@@ -16,9 +16,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// backupSettingsOf returns what a node tells the others about its backup keys. It includes no credential. Values that
+// SettingsOf returns what a node tells the others about its backup keys. It includes no credential. Values that
 // mean the same have the same digest.
-func backupSettingsOf(cfg config.Backup) state.BackupSettings {
+func SettingsOf(cfg config.Backup) state.BackupSettings {
 	settings := state.BackupSettings{Keep: config.FormatKeep(cfg.Keep)}
 	if cfg.Store == "" {
 		return settings
@@ -50,37 +50,38 @@ func shortDigest(words ...string) string {
 	return base64.RawURLEncoding.EncodeToString(sum[:4])
 }
 
-func (s *Sidecar) encryptingPeers() []string { return s.gossip.View().EncryptingPeers() }
+// EncryptingPeers returns the other nodes that encrypt their backups.
+func (k *Keeper) EncryptingPeers() []string { return k.opts.Gossip.View().EncryptingPeers() }
 
-// checkPlaintext returns an error, with a fix, if this node would store a plain backup although its cluster encrypts.
+// CheckPlaintext returns an error, with a fix, if this node would store a plain backup although its cluster encrypts.
 // A store that cannot be listed in time passes, because [backup.Repository.Save] repeats the check without a deadline.
-func (s *Sidecar) checkPlaintext(ctx context.Context, cfg config.Backup) error {
+func (k *Keeper) CheckPlaintext(ctx context.Context, cfg config.Backup) error {
 	ctx, cancel := context.WithTimeout(ctx, storeProbeTimeout)
 	defer cancel()
 
-	repo, err := s.backupStore.session.Reopen(cfg)
+	repo, err := k.session.Reopen(cfg)
 	if err != nil {
 		return err
 	}
-	node := s.cfg.Node.Name
-	if err := repo.CheckPeersAllowPlaintext(node, s.encryptingPeers()); err != nil {
+	node := k.opts.Node
+	if err := repo.CheckPeersAllowPlaintext(node, k.EncryptingPeers()); err != nil {
 		return err
 	}
-	if refusal, ok := errors.AsType[*backup.PlaintextError](repo.CheckStoreAllowsPlaintext(ctx, node, s.raft.State().ClusterID)); ok {
+	if refusal, ok := errors.AsType[*backup.PlaintextError](repo.CheckStoreAllowsPlaintext(ctx, node, k.opts.Raft.State().ClusterID)); ok {
 		return refusal
 	}
 	return nil
 }
 
-// backupSettingsFindings compares the nodes' backup keys for `resilver doctor`, and checks that this node's fit the store.
-func (s *Sidecar) backupSettingsFindings(ctx context.Context) (found doctor.Findings) {
+// SettingsFindings compares the nodes' backup keys for `resilver doctor`, and checks that this node's fit the store.
+func (k *Keeper) SettingsFindings(ctx context.Context) (found doctor.Findings) {
 	const id = "backup-settings"
-	for _, difference := range admin.BackupDifferencesOf(s.cfg.Cluster.Name, s.gossip.View()) {
+	for _, difference := range admin.BackupDifferencesOf(k.opts.Cluster, k.opts.Gossip.View()) {
 		found.Warn(id, difference.Text, difference.Fix)
 	}
 
-	cfg := s.currentConfig().Backup
-	if refusal, ok := errors.AsType[*backup.PlaintextError](s.checkPlaintext(ctx, cfg)); ok {
+	cfg := k.opts.Config()
+	if refusal, ok := errors.AsType[*backup.PlaintextError](k.CheckPlaintext(ctx, cfg)); ok {
 		found.Warn(id, refusal.Problem(), refusal.Fix())
 	}
 	if len(found) == 0 && cfg.Store != "" {
