@@ -108,7 +108,7 @@ func (d *daemon) Rebuild(ctx context.Context, req admin.RebuildRequest) (admin.R
 	}
 	response, err := d.startRebuild(ctx, req)
 	if req.Provision {
-		d.recordProvisionBlocker(err)
+		d.installer.RecordResult(err)
 	}
 	return response, err
 }

@@ -45,6 +45,7 @@ import (
 	"resilver/healing/node/replication"
 	"resilver/healing/node/service"
 	"resilver/healing/rebuild/preflight"
+	"resilver/healing/rebuild/provision"
 	"resilver/healing/rows/dataless"
 	"resilver/healing/rows/scan"
 	"resilver/healing/rows/schemadiff"
@@ -125,8 +126,8 @@ type Sidecar struct {
 	healer            *healing.Healer
 	healerResumed     atomic.Bool // the healer has resumed what an earlier process left unfinished
 	preflight         preflight.Options
-	peerRemediesCache ttlCache[[]model.Record]    // the other nodes' recovery actions
-	provisionBlocker  atomic.Pointer[model.Guard] // the safety check that refused the latest request to provision
+	peerRemediesCache ttlCache[[]model.Record] // the other nodes' recovery actions
+	installer         *provision.Installer
 	donor             *donor.Donor
 	donorServer       *donor.Mysqld // the local mysqld, as package donor sees it
 	donorRate         *rate.Limiter // limits the bytes per second that this node sends as a donor
@@ -213,6 +214,7 @@ func newSidecar(cfg *config.Config, opts Options) (*Sidecar, error) {
 		s.buildGossip,
 		s.buildSecret,
 		s.buildKeeper,
+		s.buildInstaller,
 		s.buildDonor,
 		s.buildRecorder,
 		s.buildDataless,
@@ -304,7 +306,7 @@ func (s *Sidecar) backgroundTasks() []func(context.Context) error {
 		s.errantDetector.Run,
 		s.datalessTracker.Run,
 		s.runVirtualIP,
-		s.completeInstallation,
+		s.runInstaller,
 		s.forecastFailover,
 		s.runDataLossCounter,
 		s.exceptions.run,

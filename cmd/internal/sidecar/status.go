@@ -134,7 +134,7 @@ func (d *daemon) decideFirstStart(view state.View, cluster model.ConsensusState)
 
 // firstStartCondition returns the Starting condition of a new node that is initialising the cluster's data, becoming
 // the first primary, or being cloned as a replica. It covers new containers itself, and leaves nodes set up by
-// `resilver install` to installationCondition. It returns the zero condition for any other node, and while the new
+// `resilver install` to package provision. It returns the zero condition for any other node, and while the new
 // node's role is undecided.
 func (s *Sidecar) firstStartCondition() state.Condition {
 	phase := s.firstStartPhase()
@@ -144,7 +144,7 @@ func (s *Sidecar) firstStartCondition() state.Condition {
 	case phase.IsFirstPrimary():
 		return state.Condition{ID: state.Starting, Object: "it is becoming the primary"}
 	case phase == boot.PhaseJoining:
-		return s.provisioningCondition()
+		return s.installer.ProvisioningCondition()
 	}
-	return s.installationCondition(s.firstStartPhase())
+	return s.installer.Condition(s.firstStartPhase(), s.lastObservation())
 }
