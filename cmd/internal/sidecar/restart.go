@@ -1,12 +1,9 @@
 package sidecar
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"strings"
-	"sync"
 
 	"resilver/healing/topology/restart"
 	"resilver/watchdog/admin"
@@ -54,78 +51,24 @@ func (d *daemon) validateRestart(node string, override []string) error {
 	return d.checkDataNodeName(node)
 }
 
-// PlanRestart returns the steps that restart mysqld on the requested nodes, each with the results of its safety checks.
-// It changes nothing. The replicas come first; the primary comes last, after a switchover.
+// RestartStatus asks a node for its running or last restart.
+func (d *daemon) RestartStatus(ctx context.Context, node string) (model.RestartStatus, error) {
+	if err := d.checkDataNodeName(node); err != nil {
+		return model.RestartStatus{}, err
+	}
+	return d.restarter(node).RestartStatus(ctx)
+}
+
+func (s *Sidecar) restartPlanner() restart.Planner {
+	return restart.Planner{Node: s.cfg.Node.Name, Restarter: s.restarter, Switchover: s.dispatcher.Switchover}
+}
+
+// PlanRestart returns the steps that restart mysqld on the requested nodes. It changes nothing.
 func (d *daemon) PlanRestart(ctx context.Context, req admin.RestartPlanRequest) (admin.RestartPlan, error) {
 	if err := d.validateRestart(req.Node, req.Override); err != nil {
 		return admin.RestartPlan{}, err
 	}
-
-	cluster := d.raft.State()
-	nodes := []string{cmp.Or(req.Node, d.cfg.Node.Name)}
-	if req.All {
-		nodes = slices.Compact(slices.Sorted(slices.Values(append(cluster.DataNodes(), nodes...))))
-	}
-	primary := ""
-	if cluster.Primary != nil {
-		primary = cluster.Primary.Node
-	}
-
-	var steps []admin.RestartStep
-	for _, node := range nodes {
-		if node != primary {
-			steps = append(steps, admin.RestartStep{Action: admin.ActionRestart, Node: node})
-		}
-	}
-	if slices.Contains(nodes, primary) {
-		steps = append(steps,
-			admin.RestartStep{Action: admin.ActionSwitchover, Node: primary},
-			admin.RestartStep{Action: admin.ActionRestart, Node: primary},
-		)
-	}
-
-	var checks sync.WaitGroup
-	for i := range steps {
-		stepReq := model.RestartRequest{Override: req.Override, Rolling: req.All, AfterSwitchover: steps[i].Node == primary}
-		checks.Go(func() { d.checkRestartStep(ctx, &steps[i], stepReq) })
-	}
-	checks.Wait()
-	return admin.RestartPlan{Steps: steps}, nil
-}
-
-// checkRestartStep evaluates the safety checks of one step of a restart plan, and stores the results in step. A step is
-// either a switchover or the restart of one node's mysqld. If the request to the responsible sidecar fails, the error
-// is stored as a failed safety check.
-func (d *daemon) checkRestartStep(ctx context.Context, step *admin.RestartStep, req model.RestartRequest) {
-	var err error
-	if step.Action == admin.ActionSwitchover {
-		var plan model.SwitchoverResult
-		plan, err = d.dispatcher.Switchover(ctx, model.SwitchoverRequest{DryRun: true})
-		step.To, step.Guards, step.Warnings = plan.To, plan.Guards, plan.Warnings
-	} else {
-		var check model.RestartCheck
-		check, err = d.restarter(step.Node).CheckRestart(ctx, req)
-		step.Guards, step.Warnings = check.Guards, check.Warnings
-	}
-
-	if err != nil {
-		step.Guards = []model.Guard{failedSidecarGuard(step.Node, err)}
-	}
-}
-
-// failedSidecarGuard returns a failed safety check that says that a request to the node's sidecar failed with err.
-func failedSidecarGuard(node string, err error) model.Guard {
-	guard := model.Guard{
-		ID:      "sidecar",
-		Verdict: model.Fail,
-		Want:    "responds",
-		Reason:  err.Error(),
-	}
-	guard.Hint = "check the sidecar of " + node + " with `resilver status`"
-	if errors.Is(err, model.ErrOlderRelease) {
-		guard.Hint = "upgrade resilver on " + node
-	}
-	return guard
+	return d.restartPlanner().Plan(ctx, req, d.raft.State()), nil
 }
 
 // BeginRestart asks the sidecar of the requested node to start restarting its mysqld, and returns the restart's initial
@@ -136,22 +79,5 @@ func (d *daemon) BeginRestart(ctx context.Context, req model.RestartRequest, by 
 	}
 
 	req.By = by
-	check, err := d.restarter(req.Node).BeginRestart(ctx, req)
-	switch {
-	case errors.Is(err, model.ErrOlderRelease):
-		return model.RestartStatus{}, admin.Refuse([]model.Guard{failedSidecarGuard(req.Node, err)})
-	case err != nil:
-		return model.RestartStatus{}, err
-	case check.Started == nil:
-		return model.RestartStatus{}, admin.Refuse(check.Guards)
-	}
-	return *check.Started, nil
-}
-
-// RestartStatus asks a node for its running or last restart.
-func (d *daemon) RestartStatus(ctx context.Context, node string) (model.RestartStatus, error) {
-	if err := d.checkDataNodeName(node); err != nil {
-		return model.RestartStatus{}, err
-	}
-	return d.restarter(node).RestartStatus(ctx)
+	return d.restartPlanner().Begin(ctx, req)
 }

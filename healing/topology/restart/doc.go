@@ -1,6 +1,6 @@
 // Package restart restarts the mysqld of one replica for `resilver restart`. It runs in that replica's sidecar and
-// holds the rebuild lease. It never stops the primary, and never kills a server. The order of a rolling restart, and
-// its switchover, are up to the caller.
+// holds the rebuild lease. It never stops the primary, and never kills a server. plan.go orders the steps of a rolling
+// restart, including its switchover; the command line carries them out.
 //
 // # Interruptions
 //
