@@ -1,22 +1,13 @@
 package sidecar
 
 import (
-	"cmp"
 	"context"
-	"errors"
-	"fmt"
-	"slices"
-	"time"
 
 	"resilver/healing/topology/historyloss"
 	"resilver/watchdog/admin"
-	"resilver/watchdog/model"
-	"resilver/watchdog/state"
-	"resilver/watchdog/sys/retry"
 )
 
-// Accept records the requested node as the primary, for `resilver accept`. Unless RoleOnly is set, it also declares
-// that node the source of truth, which discards the transactions that only other nodes have.
+// Accept serves `resilver accept`.
 func (s *member) Accept(ctx context.Context, req admin.AcceptRequest, by string) (admin.AcceptResponse, error) {
 	if req.Node == "" {
 		return admin.AcceptResponse{}, admin.UsageErrorf("name the node that is the source of truth")
@@ -25,168 +16,12 @@ func (s *member) Accept(ctx context.Context, req admin.AcceptRequest, by string)
 		return admin.AcceptResponse{}, err
 	}
 
-	if restore := s.raft.State().Restore; restore.Replaces(req.Node) && req.RoleOnly {
-		return admin.AcceptResponse{}, refusedError(fmt.Sprintf("%s has data from before the restore of backup %s; "+
-			"start the primary again, or undo the restore with `resilver accept %[1]s`",
-			req.Node, restore.Backup))
-	}
-
-	err := s.recordAsPrimary(ctx, req, by)
-	if errors.Is(err, model.ErrStateChanged) { // the Raft leader may have just recorded the same promotion
-		err = s.recordAsPrimary(ctx, req, by)
-	}
-	if err != nil || req.RoleOnly {
-		return admin.AcceptResponse{}, err
-	}
-
-	before := s.raft.State()
-	others := slices.DeleteFunc(slices.Clone(before.DataNodes()), func(name string) bool { return name == req.Node })
-	survey := s.newHistorySurvey(req.Node)
-	survey.Previous = before.Accepted
-	decision, err := survey.Run(ctx, req.Node, others)
-	if err != nil {
-		return admin.AcceptResponse{}, err
-	}
-
-	decision.By = by
-	if err := s.raft.Accept(ctx, decision); err != nil {
-		return admin.AcceptResponse{}, err
-	}
-
-	after := s.raft.State()
-	appliedHere := after.Accepted != nil && (before.Accepted == nil || !after.Accepted.At.Equal(before.Accepted.At.Time))
-	if !appliedHere {
-		return admin.AcceptResponse{}, errors.New("the decision is recorded, but has not reached this node: repeat this command before you run `resilver resume`")
-	}
-	return acceptResponse(decision.Divergences, after), nil
-}
-
-// acceptResponse builds the answer of `resilver accept`, by which an operator has declared a node the source of truth.
-// The parameter cluster is the Raft state after that was recorded. The answer lists the discarded transactions. It also
-// lists the nodes that must be upgraded, because their resilver is too old to act on the command.
-func acceptResponse(discarded []model.Divergence, cluster model.ConsensusState) admin.AcceptResponse {
-	// A Raft leader of an older release records neither the discarded transactions nor the chosen node's GTID position.
-	olderLeader := cluster.Accepted.Position.At.IsZero() && len(discarded) > 0
-	answer := admin.AcceptResponse{Discarded: discarded, Compared: !olderLeader}
-	if olderLeader {
-		answer.OlderLeader = cmp.Or(cluster.Leader, "the Raft leader")
-		answer.Upgrade = []string{answer.OlderLeader}
-	}
-
-	for _, d := range discarded {
-		if d.OlderRelease && d.Node != answer.OlderLeader {
-			answer.Upgrade = append(answer.Upgrade, d.Node)
-		}
-		if (olderLeader || d.OlderRelease) && d.UnknownReason == "" && !d.ReportsLoss {
-			answer.Incomplete = true
-		}
-	}
-	return answer
-}
-
-// newHistorySurvey returns the callbacks through which `resilver accept` finds the transactions that other nodes have
-// and the given node lacks. On a data node, the callbacks query the nodes' sidecars. On an arbiter, they use gossip
-// instead.
-func (s *member) newHistorySurvey(node string) historyloss.Survey {
-	if slices.Contains(s.raft.State().Arbiters, s.cfg.Node.Name) {
-		return surveyByGossip(s.gossip.View().Nodes[node])
-	}
-
-	client := s.peerPort.Client()
-	return historyloss.Survey{
-		Observe: func(ctx context.Context) (model.PeerState, error) { return client.State(ctx, node) },
-		Ask: func(ctx context.Context, name string) (model.FailoverStatus, error) {
-			return client.Peer(name).FailoverStatus(ctx)
-		},
-	}
-}
-
-// surveyByGossip returns the callbacks through which `resilver accept` inspects the nodes when it runs on an arbiter.
-// An arbiter may not query servers. The parameter accepted is the gossip report of the node that the operator declares
-// the source of truth. Observe returns the GTIDs in that report. Ask, which would query one of the other nodes, always
-// fails. Each sidecar later compares its own server with those GTIDs.
-func surveyByGossip(accepted state.NodeView) historyloss.Survey {
-	return historyloss.Survey{
-		Ask: func(context.Context, string) (model.FailoverStatus, error) {
-			return model.FailoverStatus{}, errors.New("an arbiter has no access to servers")
-		},
-		Observe: func(context.Context) (peer model.PeerState, err error) {
-			if accepted.Reachable && accepted.Executed == "" {
-				return peer, fmt.Errorf("the arbiter does not know them: run this command on %s", accepted.Node)
-			}
-
-			peer.Observation = state.Observation{
-				At:         accepted.Time.Time,
-				Reachable:  accepted.Reachable,
-				ServerUUID: accepted.ServerUUID,
-				StartedAt:  accepted.Time.Add(-time.Duration(accepted.UptimeSeconds * float64(time.Second))),
-				Executed:   accepted.Executed,
-			}
-			return peer, nil
-		},
-	}
-}
-
-// isPrimaryWithLostTransactions reports whether node is a primary that has lost transactions. Such a primary stays
-// read-only until an operator acts. If it came back in the middle of a failover, that failover waits for the operator
-// too.
-func isPrimaryWithLostTransactions(view state.View, node string) bool {
-	n := view.Nodes[node]
-	return n.ReportedState().Has(state.PrimaryBehind)
-}
-
-// recordAsPrimary records the requested node as the primary in Raft, unless it is the primary already.
-func (s *member) recordAsPrimary(ctx context.Context, req admin.AcceptRequest, by string) error {
-	var view state.View
-	alreadyPrimary := false
-
-	// Retry, because gossip may not yet show a promotion that the operator has just made.
-	err := retry.Until(ctx, 3*s.cfg.Probe.Interval, s.cfg.Probe.Interval/4, func() (bool, error) {
-		view = s.gossip.View()
-		alreadyPrimary = s.isAlreadyPrimary(view, req)
-		if alreadyPrimary {
-			return true, nil
-		}
-		err := state.CheckAcceptable(view, req.Node, s.maxReportAge())
-		return err == nil, err
-	})
-	if alreadyPrimary {
-		return nil
-	}
-	if err != nil {
-		return admin.UsageErrorf("%v", err)
-	}
-
-	node := view.Nodes[req.Node]
-	record := state.PrimaryRecord{
-		Node:          req.Node,
-		ServerUUID:    node.ServerUUID,
-		By:            by,
-		PromotedGTIDs: node.Executed,
-	}
-	err = s.raft.SetPrimary(ctx, view.Primary, record, view.OtherWriterUUIDs(req.Node, s.maxReportAge()))
-	if err != nil && len(s.raft.State().AwaitingUpgrade) > 0 {
-		return refusedError(err.Error())
-	}
-	return err
-}
-
-// isAlreadyPrimary reports whether req.Node is already the primary, so that `resilver accept` need not change the
-// primary record in Raft. No other server may be writable. With req.RoleOnly, the record must also name that node's
-// server. During a switchover or failover the result is normally false. Without req.RoleOnly, it is still true for a
-// primary that has lost transactions, because that failover waits for the operator.
-func (s *member) isAlreadyPrimary(view state.View, req admin.AcceptRequest) bool {
-	if state.RoleOf(view, req.Node, s.maxReportAge()).Role != state.RolePrimary {
-		return false
-	}
-	if !view.Primary.Matches(view.Nodes[req.Node]) && req.RoleOnly {
-		return false
-	}
-	if len(view.OtherWriterUUIDs(req.Node, s.maxReportAge())) > 0 {
-		return false
-	}
-	if view.Primary.ChangeInProgress() {
-		return !req.RoleOnly && isPrimaryWithLostTransactions(view, req.Node)
-	}
-	return true
+	return historyloss.Acceptor{
+		Node:          s.cfg.Node.Name,
+		Raft:          s.raft,
+		Gossip:        s.gossip,
+		Peers:         s.peerPort.Client(),
+		ProbeInterval: s.cfg.Probe.Interval,
+		MaxReportAge:  s.maxReportAge(),
+	}.Accept(ctx, req, by)
 }

@@ -5,6 +5,7 @@
 //	origin.go        detects GTIDs that were reused while no sidecar was watching
 //	contested.go     detects GTIDs that a restored primary reuses between two checks
 //	lastwritable.go  what the primary had when it last took writes
+//	accept.go        `resilver accept`: records the primary and the source of truth
 //	survey.go        lists what `resilver accept` discards
 //	discard.go       applies that list to this node
 //	uncompared.go    compares a node that was down at that moment
