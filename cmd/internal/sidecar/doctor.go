@@ -246,14 +246,14 @@ func (s *Sidecar) gatherServerFacts(ctx context.Context, facts *doctor.Facts) {
 	}
 	if facts.Server.Reachable && s.cfg.Node.Donor {
 		facts.MissingForDonor = s.donorServer.MissingPrerequisites(ctx, facts.Server)
-		facts.CloneObstacles = s.contents.findObstacles(ctx, s.server)
+		facts.CloneObstacles = s.contents.FindObstacles(ctx)
 	}
 }
 
 // gatherEncryptionFacts adds to facts what the server encrypts, and whether a rebuild could use its keys.
 func (s *Sidecar) gatherEncryptionFacts(ctx context.Context, facts *doctor.Facts) {
 	found := &facts.Encryption
-	found.Encrypted = s.contents.awaitLatest(ctx).Encrypted
+	found.Encrypted = s.contents.AwaitLatest(ctx).Encrypted
 
 	var err error
 	switch {

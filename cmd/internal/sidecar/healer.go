@@ -141,7 +141,7 @@ func (s *Sidecar) rebuildOptions(preflightOpts preflight.Options, password secre
 // afterRebuild runs after each rebuild. It discards what was cached about the old data, counts the outcome in the
 // metrics, and triggers a new probe of mysqld. After a scheduled backup, it lets old backups expire.
 func (s *Sidecar) afterRebuild(rec model.Record) {
-	s.contents.invalidate()
+	s.contents.Invalidate()
 	s.errantDetector.Reset()
 	s.metrics.recordOutcome(rec)
 	s.keeper.RecordOutcome(rec)
@@ -167,13 +167,14 @@ func toolDirs() []string {
 func (s *Sidecar) buildDonor() (err error) {
 	cfg := s.cfg
 	tools := &tool.Finder{Dirs: toolDirs()}
+	s.contents = donor.NewContentsCache(s.server)
 	s.donorServer = &donor.Mysqld{
 		SQL:     s.server,
 		Service: s.service,
 		Socket:  cfg.MySQL.Socket,
 		OSUser:  func() string { return s.currentConfig().Donor.OSUser },
 		Tools:   tools,
-		Bytes:   func() int64 { return s.contents.latest().Bytes },
+		Bytes:   func() int64 { return s.contents.Latest().Bytes },
 	}
 
 	s.donor, err = donor.New(donor.Options{

@@ -62,14 +62,14 @@ func (s *Sidecar) handleState(ctx context.Context, caller string) (model.PeerSta
 		return stateForNonMembers(obs, s.raft.Primary()), nil
 	}
 
-	contents := s.contents.latest()
+	contents := s.contents.Latest()
 	if !obs.Reachable {
 		return s.stateForMembers(obs, contents), nil
 	}
 
-	contents = s.contents.awaitLatest(ctx)
+	contents = s.contents.AwaitLatest(ctx)
 	contents.MissingForClone = s.missingPrerequisites(ctx, obs)
-	for _, obstacle := range s.contents.cloneObstacles() {
+	for _, obstacle := range s.contents.CloneObstacles() {
 		contents.MissingForClone = append(contents.MissingForClone, obstacle.String())
 	}
 	if stuck, err := s.server.StuckCommits(ctx, obs); err != nil {
@@ -187,4 +187,13 @@ func (s *Sidecar) handleObjects(ctx context.Context) ([]string, error) {
 		keys = append(keys, object.Key())
 	}
 	return keys, err
+}
+
+// cloneObstacle returns the obstacle that this node reports to the cluster: the first, unless it is never a donor.
+func (s *Sidecar) cloneObstacle() state.CloneObstacle {
+	obstacles := s.contents.CloneObstacles()
+	if len(obstacles) == 0 || !s.cfg.Node.Donor {
+		return state.CloneObstacle{}
+	}
+	return obstacles[0]
 }

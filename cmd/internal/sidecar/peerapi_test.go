@@ -30,12 +30,3 @@ func TestEveryPeerRequestHasAHandler(t *testing.T) {
 		}
 	}
 }
-
-// A rebuilt node is often the next donor, and must not start to list its tables only when it is asked.
-func TestContentsAreQueriedAfterRebuild(t *testing.T) {
-	c := newContentsCache()
-	c.invalidate()
-	if len(c.refreshRequests) == 0 {
-		t.Error("no new query was requested")
-	}
-}

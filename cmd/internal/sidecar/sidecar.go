@@ -17,7 +17,7 @@
 //     doctor*.go serve the commands of those names
 //   - backup.go: wiring of scheduled backups and of their store
 //   - shutdown.go: the switchover before a planned stop of mysqld
-//   - peerapi.go, checksums.go, contents.go: requests from other sidecars
+//   - peerapi.go, checksums.go: requests from other sidecars
 //   - metrics.go: the components' metrics, except those of gossip and Raft, which have their own
 package sidecar
 
@@ -103,7 +103,7 @@ type Sidecar struct {
 	replication *replication.Reconciler
 	recorder    *mysqld.Recorder
 	crashes     *mysqld.CrashDetector
-	contents    *contentsCache
+	contents    *donor.ContentsCache
 	exceptions  *exceptionWatcher
 	disk        boundedDisk
 
@@ -195,7 +195,6 @@ func newSidecar(cfg *config.Config, opts Options) (*Sidecar, error) {
 		member:        member{cfg: cfg, opts: opts.withDefaults()},
 		firstProbe:    make(chan struct{}),
 		checksumLanes: newChecksumLanes(),
-		contents:      newContentsCache(),
 		metrics:       newMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, opts.Version),
 	}
 	s.nodeMetrics = s.metrics.memberMetrics
@@ -318,7 +317,7 @@ func (s *Sidecar) backgroundTasks() []func(context.Context) error {
 		s.retention.Run,
 		s.events.Run,
 		s.runNotifier,
-		func(ctx context.Context) error { return s.contents.run(ctx, s.server) },
+		s.contents.Run,
 		s.healer.Housekeep,
 		s.healer.PruneNewest,
 		s.donor.CleanUp,

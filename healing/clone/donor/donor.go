@@ -1,6 +1,7 @@
 // Package donor implements the donor's side of a clone. It either opens a tunnel to its mysqld for CLONE, or runs a
 // backup tool and streams the output. It checks the rebuild lease's token throughout the transfer, and restores
-// what a killed tool left changed on the server. Start with donor.go.
+// what a killed tool left changed on the server. Start with donor.go. contents.go caches the description of the
+// server's data from which other nodes choose a donor.
 //
 // It does not choose donors, and its caller supplies the connections. It may import only healing/{clone,node},
 // watchdog and config packages.

@@ -1,4 +1,4 @@
-package sidecar
+package donor
 
 import (
 	"context"
@@ -25,9 +25,10 @@ const (
 	contentsIdleFactor = 20
 )
 
-// contentsCache holds the latest [model.Contents] of the local server. The queries are slow with large schemas, so they
+// ContentsCache holds the latest [model.Contents] of the local server. The queries are slow with large schemas, so they
 // run in the background, and requests get the last result.
-type contentsCache struct {
+type ContentsCache struct {
+	server          *mysql.Server
 	refreshRequests chan struct{}
 
 	mu            sync.Mutex
@@ -37,13 +38,14 @@ type contentsCache struct {
 	queryDuration time.Duration
 }
 
-func newContentsCache() *contentsCache {
-	return &contentsCache{refreshRequests: make(chan struct{}, 1), last: model.Contents{Err: "not queried yet"}}
+// NewContentsCache returns a cache that is empty until Run has queried the server.
+func NewContentsCache(server *mysql.Server) *ContentsCache {
+	return &ContentsCache{server: server, refreshRequests: make(chan struct{}, 1), last: model.Contents{Err: "not queried yet"}}
 }
 
-// latest returns the cached description of the server's data, without waiting. If the description is old, it also
+// Latest returns the cached description of the server's data, without waiting. If the description is old, it also
 // requests a background refresh for the benefit of later calls.
-func (c *contentsCache) latest() model.Contents {
+func (c *ContentsCache) Latest() model.Contents {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
@@ -57,21 +59,21 @@ func (c *contentsCache) latest() model.Contents {
 	return c.last
 }
 
-// awaitLatest returns the cached description of the server's data. If the cache has no valid description, it first
+// AwaitLatest returns the cached description of the server's data. If the cache has no valid description, it first
 // waits up to contentsWaitTimeout for one. That wait lets a server that has just started be chosen as the donor of a
 // clone.
-func (c *contentsCache) awaitLatest(ctx context.Context) (last model.Contents) {
+func (c *ContentsCache) AwaitLatest(ctx context.Context) (last model.Contents) {
 	_ = retry.Until(ctx, contentsWaitTimeout, contentsWaitTimeout/20, func() (bool, error) {
-		last = c.latest()
+		last = c.Latest()
 		return last.Err == "", nil
 	})
 	return last
 }
 
-// invalidate discards the cached description of the server's data after a rebuild, and requests a background refresh at
+// Invalidate discards the cached description of the server's data after a rebuild, and requests a background refresh at
 // once. It does not leave the refresh to the next reader of the cache. With many tables, the query takes longer than a
 // reader waits.
-func (c *contentsCache) invalidate() {
+func (c *ContentsCache) Invalidate() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.last = model.Contents{Err: "not queried yet"}
@@ -80,10 +82,10 @@ func (c *contentsCache) invalidate() {
 	c.requestRefresh()
 }
 
-// findObstacles looks for entries of the datadir that prevent clones, and caches the result, so that status agrees with
+// FindObstacles looks for entries of the datadir that prevent clones, and caches the result, so that status agrees with
 // doctor. It ignores an error: a donor repeats the survey before each backup, and reports one then.
-func (c *contentsCache) findObstacles(ctx context.Context, server *mysql.Server) []state.CloneObstacle {
-	survey, _ := server.SurveyDatadir(ctx)
+func (c *ContentsCache) FindObstacles(ctx context.Context) []state.CloneObstacle {
+	survey, _ := c.server.SurveyDatadir(ctx)
 
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -91,36 +93,27 @@ func (c *contentsCache) findObstacles(ctx context.Context, server *mysql.Server)
 	return c.obstacles
 }
 
-// cloneObstacles returns the entries of the datadir that prevented clones at the last query. It requests no refresh.
-func (c *contentsCache) cloneObstacles() []state.CloneObstacle {
+// CloneObstacles returns the entries of the datadir that prevented clones at the last query. It requests no refresh.
+func (c *ContentsCache) CloneObstacles() []state.CloneObstacle {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.obstacles
 }
 
-// cloneObstacle returns the obstacle that this node reports to the cluster: the first, unless it is never a donor.
-func (s *Sidecar) cloneObstacle() state.CloneObstacle {
-	obstacles := s.contents.cloneObstacles()
-	if len(obstacles) == 0 || !s.cfg.Node.Donor {
-		return state.CloneObstacle{}
-	}
-	return obstacles[0]
-}
-
-func (c *contentsCache) requestRefresh() {
+func (c *ContentsCache) requestRefresh() {
 	select {
 	case c.refreshRequests <- struct{}{}:
 	default:
 	}
 }
 
-// run keeps the cached description of the server's data (its size, and the tables that affect cloning) up to date. It
+// Run keeps the cached description of the server's data (its size, and the tables that affect cloning) up to date. It
 // queries the server periodically and on request, until ctx is cancelled.
-func (c *contentsCache) run(ctx context.Context, server *mysql.Server) error {
+func (c *ContentsCache) Run(ctx context.Context) error {
 	for {
 		startedAt := time.Now()
-		contents := queryContents(ctx, server)
-		c.findObstacles(ctx, server)
+		contents := queryContents(ctx, c.server)
+		c.FindObstacles(ctx)
 		interval := contentsRefreshInterval
 		if contents.Err != "" {
 			interval = contentsRetryInterval
