@@ -46,6 +46,7 @@ import (
 	"resilver/healing/node/service"
 	"resilver/healing/rebuild/preflight"
 	"resilver/healing/rebuild/provision"
+	"resilver/healing/rows/compare"
 	"resilver/healing/rows/dataless"
 	"resilver/healing/rows/scan"
 	"resilver/healing/rows/schemadiff"
@@ -140,8 +141,7 @@ type Sidecar struct {
 	datalessTracker *dataless.Tracker
 	scanner         *scan.Scanner
 	retention       *retention.Monitor
-	checksumLanes   checksumLanes
-	checksumCache   checksumCache
+	checksums       *compare.Responder
 	primaryCrash    primaryCrash
 
 	// The replication role.
@@ -192,10 +192,9 @@ func New(cfg *config.Config, opts Options) (Process, error) {
 
 func newSidecar(cfg *config.Config, opts Options) (*Sidecar, error) {
 	s := &Sidecar{
-		member:        member{cfg: cfg, opts: opts.withDefaults()},
-		firstProbe:    make(chan struct{}),
-		checksumLanes: newChecksumLanes(),
-		metrics:       newMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, opts.Version),
+		member:     member{cfg: cfg, opts: opts.withDefaults()},
+		firstProbe: make(chan struct{}),
+		metrics:    newMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, opts.Version),
 	}
 	s.nodeMetrics = s.metrics.memberMetrics
 	s.localSettings = s.effectiveSettings
@@ -227,6 +226,7 @@ func newSidecar(cfg *config.Config, opts Options) (*Sidecar, error) {
 		s.buildRole,
 		s.buildRestart,
 		s.buildLoop,
+		s.buildChecksums,
 		s.buildEvents,
 		s.buildNotifier,
 	)
