@@ -6,6 +6,7 @@
 //
 //	role         switchover, failover, and keeping the local server in its role; start here
 //	promotion    ranks the candidates
+//	logins       tests whether this node could replicate from each candidate
 //	fence        the primary lease, which prevents split brain
 //	replication  restarts, reconnects and repoints replication
 //	recovery     decides whether a server that crashed can be trusted

@@ -3,7 +3,6 @@ package sidecar
 import (
 	"cmp"
 	"context"
-	"net"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -62,7 +61,7 @@ func (d *daemon) runDoctor(ctx context.Context, testLogins bool) admin.Doctor {
 	facts.Live = d.gatherLiveStates(ctx, facts.Peers)
 	facts.SemiSync = d.gatherSemiSyncFacts(ctx, facts.Live)
 	if testLogins { // last, because the checks above occupy all of the sidecar's few connections to mysqld
-		d.testLoginsWithPeers(ctx, facts.Peers)
+		d.logins.TestWithPeers(ctx, facts.Peers)
 		d.gatherKeylessTables(ctx, &facts)
 	}
 
@@ -128,7 +127,7 @@ func (s *Sidecar) gatherBasicFacts(ctx context.Context) doctor.Facts {
 	if primary := s.raft.Primary(); primary != nil && primary.Node != facts.Node {
 		facts.PrimaryAddress = view.Nodes[primary.Node].SQLAddress
 	}
-	facts.LocalOnly = !isLoopback(s.advertisedHost()) && isLoopback(hostOf(facts.Server.Address))
+	facts.LocalOnly = model.IsLocalOnly(facts.Server.Address, s.advertisedHost())
 	return facts
 }
 
@@ -190,16 +189,6 @@ func (s *Sidecar) virtualIPAddress() string {
 		return ""
 	}
 	return configured.Addr.String()
-}
-
-func hostOf(address string) string {
-	host, _, _ := net.SplitHostPort(address)
-	return host
-}
-
-func isLoopback(host string) bool {
-	ip := net.ParseIP(host)
-	return ip != nil && ip.IsLoopback()
 }
 
 // startupGracePeriod is how long a sidecar may take after its start to find the other nodes.

@@ -36,15 +36,8 @@ func (s *Sidecar) buildHealer() error {
 		return err
 	}
 
-	s.refusedLogins.Tester = mysqld.LiveServer{Server: s.server}
-	s.refusedLogins.Version = s.fetchAccountVersion
-	s.refusedLogins.IsPrimary = s.isPrimaryAt
-
 	preflightOpts := s.preflightOptions(methods)
 	s.instance = preflightOpts.Instance
-	s.manualLoginCheck = func(ctx context.Context, self state.Observation, view state.View) func(*model.PeerState) model.LoginResult {
-		return s.healer.ManualLoginCheck()(ctx, self, view)
-	}
 	s.preflight = preflightOpts
 
 	s.healer, err = healing.New(s.rebuildOptions(preflightOpts, password))

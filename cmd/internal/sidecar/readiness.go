@@ -23,7 +23,7 @@ const readinessInterval = 10 * time.Second
 func (s *Sidecar) forecastFailover(ctx context.Context) error {
 	var logins sync.WaitGroup
 	defer logins.Wait()
-	logins.Go(func() { s.testCandidateLogins(ctx) })
+	logins.Go(func() { s.logins.RunCandidateTests(ctx, s.role.SetLogins) })
 
 	var forecastAt, keyChangedAt time.Time
 	var forecastKey, lastLogged string

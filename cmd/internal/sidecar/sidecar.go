@@ -54,6 +54,7 @@ import (
 	"resilver/healing/topology/fence"
 	"resilver/healing/topology/historyloss"
 	"resilver/healing/topology/liveness"
+	"resilver/healing/topology/logins"
 	"resilver/healing/topology/restart"
 	"resilver/healing/topology/retention"
 	"resilver/healing/topology/role"
@@ -112,8 +113,7 @@ type Sidecar struct {
 	secret                     *clustersecret.DataNode // nil outside containers
 	initialReplicationPassword secret.Secret           // read from mysql.replication.password_file at the start
 	refusedLogins              mysqld.RefusedLogins
-	// manualLoginCheck returns a test of whether this node could replicate from a given peer.
-	manualLoginCheck func(context.Context, state.Observation, state.View) func(*model.PeerState) model.LoginResult
+	logins                     *logins.Tester
 
 	// The watchdog.
 	loop               *watchdog.Loop
@@ -210,6 +210,7 @@ func newSidecar(cfg *config.Config, opts Options) (*Sidecar, error) {
 		s.buildSettings,
 		s.buildHealGate,
 		s.buildGossip,
+		s.buildRefusedLogins,
 		s.buildSecret,
 		s.buildKeeper,
 		s.buildInstaller,
@@ -217,6 +218,7 @@ func newSidecar(cfg *config.Config, opts Options) (*Sidecar, error) {
 		s.buildRecorder,
 		s.buildDataless,
 		s.buildHealer,
+		s.buildLogins,
 		s.buildDataChecks,
 		s.buildScan,
 		s.buildRetention,

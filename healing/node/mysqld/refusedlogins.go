@@ -141,3 +141,19 @@ func (h *loginHistory) refuses(user string) bool {
 func addressOf(source mysql.SourceConfig) string {
 	return net.JoinHostPort(source.Host, strconv.Itoa(source.Port))
 }
+
+// LimitedServer is the live server, with test logins that do not repeat a refused one.
+type LimitedServer struct {
+	LiveServer
+	Logins *RefusedLogins
+}
+
+// TryLogin is [RefusedLogins.TryLogin].
+func (l LimitedServer) TryLogin(ctx context.Context, source mysql.SourceConfig) error {
+	return l.Logins.TryLogin(ctx, source)
+}
+
+// OffersTLS is [RefusedLogins.OffersTLS].
+func (l LimitedServer) OffersTLS(ctx context.Context, source mysql.SourceConfig) (bool, error) {
+	return l.Logins.OffersTLS(ctx, source)
+}

@@ -1,4 +1,4 @@
-package sidecar
+package logins
 
 import (
 	"context"
@@ -27,22 +27,22 @@ type candidateLogin struct {
 	due     time.Time // when the next test is due
 }
 
-// testCandidateLogins periodically tests whether this node can log in to each replica that a failover might promote,
-// until ctx is cancelled. It passes the outcomes to package role, which uses them to rank those replicas.
-func (s *Sidecar) testCandidateLogins(ctx context.Context) {
+// RunCandidateTests periodically tests whether this node can log in to each replica that a failover might promote,
+// until ctx is cancelled. It passes the outcomes to report. Package role uses them to rank those replicas.
+func (t *Tester) RunCandidateTests(ctx context.Context, report func(map[string]model.LoginOutcome)) {
 	latest := map[string]candidateLogin{}
 	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
-		view := s.gossip.View()
+		view := t.Gossip.View()
 		if view.Primary.ChangeInProgress() {
 			continue // the ranking should not change during a failover
 		}
 
 		outcomes := map[string]model.LoginOutcome{}
 		for _, node := range candidatesToTest(view) {
-			latest[node] = s.refreshLogin(ctx, view, node, latest[node])
+			latest[node] = t.refreshLogin(ctx, view, node, latest[node])
 			outcomes[node] = latest[node].outcome
 		}
-		s.role.SetLogins(outcomes)
+		report(outcomes)
 
 		// Forget the nodes that are no longer candidates, so that they are tested at once if they become candidates again.
 		maps.DeleteFunc(latest, func(node string, _ candidateLogin) bool { return outcomes[node] == "" })
@@ -51,15 +51,15 @@ func (s *Sidecar) testCandidateLogins(ctx context.Context) {
 
 // refreshLogin returns an up-to-date result of the test login to a replica. It returns last, the previous result,
 // unless the next test is due or the replica's address has changed; then it logs in again.
-func (s *Sidecar) refreshLogin(ctx context.Context, view state.View, node string, last candidateLogin) candidateLogin {
+func (t *Tester) refreshLogin(ctx context.Context, view state.View, node string, last candidateLogin) candidateLogin {
 	address := view.Nodes[node].SQLAddress
 	if address == last.address && time.Now().Before(last.due) {
 		return last
 	}
 
-	result, interval := s.testCandidateLogin(ctx, view, node)
+	result, interval := t.testCandidateLogin(ctx, view, node)
 	if result.Outcome.Failed() && result.Outcome != last.outcome {
-		s.opts.Logger.Warn("a test login to a failover candidate failed", "replica", node, "error", result.Reason)
+		t.Logger.Warn("a test login to a failover candidate failed", "replica", node, "error", result.Reason)
 	}
 	return candidateLogin{outcome: result.Outcome, address: address, due: time.Now().Add(interval)}
 }
@@ -81,22 +81,21 @@ func candidatesToTest(view state.View) []string {
 // testCandidateLogin tests whether this node could log in to another node's server to replicate from it. It returns the
 // result and the time until the next test. The outcome is "untested" if either server is unreachable, if the other node
 // could not be promoted, or if its address would lead to the local server.
-func (s *Sidecar) testCandidateLogin(ctx context.Context, view state.View, node string) (model.LoginResult, time.Duration) {
+func (t *Tester) testCandidateLogin(ctx context.Context, view state.View, node string) (model.LoginResult, time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, loginTimeout)
 	defer cancel()
 
 	untested := model.LoginResult{Outcome: model.LoginUntested}
-	self := s.server.Observe(ctx)
-	candidate, err := s.replicationPeers().State(ctx, node)
+	self := t.Server.Observe(ctx)
+	candidate, err := t.QuickPeers.State(ctx, node)
 	if err != nil || !self.Reachable || !canBePrimary(candidate, state.RoleReplica) {
 		return untested, candidateRetryInterval
 	}
-	if isLoopback(hostOf(candidate.Observation.Address)) && !isLoopback(s.advertisedHost()) { // this node's own server would answer
+	if model.IsLocalOnly(candidate.Observation.Address, t.AdvertisedHost) { // this node's own server would answer
 		return untested, candidateLoginInterval
 	}
 
-	check := s.healer.RepeatedLoginCheck()
-	result := check(ctx, self, view)(&candidate)
+	result := t.RepeatedCheck(ctx, self, view)(&candidate)
 	if result.Outcome == model.LoginUnreachable {
 		return result, candidateRetryInterval
 	}
