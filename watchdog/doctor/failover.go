@@ -21,6 +21,27 @@ type Failover struct {
 	MissingGrant     string              // the GRANT that is needed to move scheduled events to this node
 }
 
+// FailoverOf returns the facts that follow from the primary's record, which may be nil, and from gossip. own are the
+// latest exceptions of the node self.
+func FailoverOf(self string, record *state.PrimaryRecord, view state.View, own state.Exceptions) Failover {
+	if record == nil {
+		return Failover{}
+	}
+
+	primary := view.Nodes[record.Node]
+	facts := Failover{
+		Primary:          record.Node,
+		Lease:            record.CurrentLease(),
+		NoLeaseCondition: primary.ReportedState().Get(state.FailoverInactive),
+		Exceptions:       record.Exceptions(),
+		Suspended:        record.SemiSync != nil && !record.SemiSync.Protected(),
+	}
+	if record.Node == self {
+		facts.Exceptions = own // newer than the record
+	}
+	return facts
+}
+
 // checkFailover adds findings on whether resilver would replace a failed primary automatically, and whether
 // acknowledged writes could be lost then. durable means that the servers' settings allow a lossless failover. If
 // automatic failover is on, it also checks two things on the given node. First, the fence process must be running

@@ -374,3 +374,22 @@ func (f *Findings) checkReplicaReadOnly(facts Facts) {
 		f.Warn("next-start", "after its next restart, the replica "+facts.Node+" will be writable", "add "+option+"=ON to the option file on "+facts.Node)
 	}
 }
+
+// EvaluateDataNode is like [Evaluate], but allows for a node whose mysqld has yet to start for the first time. Such a
+// node is not ready, although none of its findings is a failure.
+func EvaluateDataNode(facts Facts) (findings Findings, awaitsFirstStart bool) {
+	findings = Evaluate(facts)
+
+	awaitsFirstStart = !facts.Server.Reachable && (facts.State.Has(state.NoData) || facts.State.Has(state.Starting))
+	if awaitsFirstStart {
+		// There is nothing to fix on a server that does not exist yet. Findings about the other nodes still apply.
+		findings = slices.DeleteFunc(findings, func(f admin.Finding) bool { return f.Node == "" || f.ID == "options" })
+		findings = append(findings, admin.Finding{
+			ID:      "server",
+			Verdict: admin.Warn,
+			Text:    facts.Node + " is starting for the first time; mysqld cannot be checked until it is running",
+			Hint:    "retry when mysqld is running; `resilver status` shows the progress",
+		})
+	}
+	return findings, awaitsFirstStart
+}

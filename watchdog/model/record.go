@@ -218,3 +218,8 @@ type Wiped struct {
 func (w *Wiped) Condition() state.Condition {
 	return state.Condition{ID: state.WipedFirst, At: w.Since, By: w.By, Object: w.Rebuild}
 }
+
+// HasStep reports whether the operation has run the given step.
+func (r *Record) HasStep(step state.Step) bool {
+	return slices.ContainsFunc(r.Steps, func(s StepTime) bool { return s.Name == step })
+}

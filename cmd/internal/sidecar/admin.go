@@ -63,7 +63,7 @@ func estimateRebuild(history []model.Record, bytes int64, wipeFirst bool) admin.
 	}
 
 	for _, record := range history {
-		if record.Outcome == model.Healed && !hasStep(record, state.StepWipe) && estimate.OutageSeconds == nil {
+		if record.Outcome == model.Healed && !record.HasStep(state.StepWipe) && estimate.OutageSeconds == nil {
 			estimate.OutageSeconds = record.OutageSeconds
 		}
 		succeeded := record.Outcome == model.Healed || record.Outcome == model.Passed
@@ -79,10 +79,6 @@ func estimateRebuild(history []model.Record, bytes int64, wipeFirst bool) admin.
 		estimate.OutageSeconds = estimate.CopySeconds
 	}
 	return estimate
-}
-
-func hasStep(record model.Record, step state.Step) bool {
-	return slices.ContainsFunc(record.Steps, func(s model.StepTime) bool { return s.Name == step })
 }
 
 // estimateCloneSeconds returns how long it takes to clone the given number of bytes at the rate of an earlier rebuild.

@@ -1,18 +1,15 @@
 package sidecar
 
 import (
-	"cmp"
 	"context"
 	"path/filepath"
 	"slices"
 	"sync"
 	"time"
 
+	"resilver/cmd/internal/checkup"
 	"resilver/config"
 	"resilver/gossip/consensus"
-	"resilver/healing/node/datadir"
-	"resilver/healing/node/keystore"
-	"resilver/healing/node/service"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/doctor"
 	"resilver/watchdog/model"
@@ -48,12 +45,13 @@ func (d *daemon) runDoctor(ctx context.Context, testLogins bool) admin.Doctor {
 		background.Go(func() { d.gatherRebuildFacts(ctx, &facts, wasPrimary) })
 	}
 
-	d.gatherServerFacts(ctx, &facts)
-	d.gatherUnitFacts(ctx, &facts)
+	local := d.checkup()
+	local.AddServerFacts(ctx, &facts)
+	local.AddUnitFacts(ctx, &facts)
 	if facts.Server.Reachable {
 		facts.Exceptions = d.exceptions.Read(ctx)
-		d.gatherRestartFacts(ctx, &facts)
-		d.gatherEncryptionFacts(ctx, &facts)
+		local.AddRestartFacts(ctx, &facts, d.raft.Primary())
+		local.AddEncryptionFacts(ctx, &facts)
 	}
 	facts.Failover = d.gatherFailoverFacts(ctx)
 	background.Wait()
@@ -62,10 +60,25 @@ func (d *daemon) runDoctor(ctx context.Context, testLogins bool) admin.Doctor {
 	facts.SemiSync = d.gatherSemiSyncFacts(ctx, facts.Live)
 	if testLogins { // last, because the checks above occupy all of the sidecar's few connections to mysqld
 		d.logins.TestWithPeers(ctx, facts.Peers)
-		d.gatherKeylessTables(ctx, &facts)
+		local.AddKeylessTables(ctx, &facts)
 	}
 
 	return d.evaluateDoctorFacts(ctx, facts, stateDisk, testLogins)
+}
+
+func (s *Sidecar) checkup() checkup.Local {
+	return checkup.Local{
+		Config:       s.cfg,
+		Effective:    s.currentConfig(),
+		Server:       s.server,
+		Instance:     &s.instance,
+		Service:      s.service,
+		Donor:        s.donorServer,
+		Contents:     s.contents,
+		DebianConfig: s.opts.DebianConfig,
+		Version:      s.opts.Version,
+		Logger:       s.opts.Logger,
+	}
 }
 
 // evaluateDoctorFacts turns the gathered facts into the result of `resilver doctor`. It adds the checks of state_dir,
@@ -75,25 +88,14 @@ func (s *Sidecar) evaluateDoctorFacts(
 	ctx context.Context, facts doctor.Facts, stateDisk statedir.DiskStatus, testLogins bool,
 ) admin.Doctor {
 	result := admin.Doctor{Node: facts.Node, Config: s.configPath()}
-	result.Report = s.buildDoctorReport(facts)
-	findings := doctor.Evaluate(facts)
-
-	awaitsFirstStart := !facts.Server.Reachable && (facts.State.Has(state.NoData) || facts.State.Has(state.Starting))
-	if awaitsFirstStart {
-		// There is nothing to fix on a server that does not exist yet. Findings about the other nodes still apply.
-		findings = slices.DeleteFunc(findings, func(f admin.Finding) bool { return f.Node == "" || f.ID == "options" })
-		findings = append(findings, admin.Finding{
-			ID:      "server",
-			Verdict: admin.Warn,
-			Text:    s.cfg.Node.Name + " is starting for the first time; mysqld cannot be checked until it is running",
-			Hint:    "retry when mysqld is running; `resilver status` shows the progress",
-		})
-	}
+	local := s.checkup()
+	result.Report = local.Report(facts, s.raft.State().History)
+	findings, awaitsFirstStart := doctor.EvaluateDataNode(facts)
 
 	findings.CheckStateDir(stateDisk, stateDisk.Err == nil && consensus.DiskReserveUsed(s.raftDir()))
-	findings.CheckPasswordExpiry(facts.Node, s.expiringAccounts(ctx, facts.Server))
+	findings.CheckPasswordExpiry(facts.Node, local.ExpiringAccounts(ctx, facts.Server))
 	if testLogins && facts.Server.Reachable {
-		findings = append(findings, s.debianLoginFindings(ctx, facts.Server.Flavor)...)
+		findings = append(findings, local.DebianLoginFindings(ctx, facts.Server.Flavor)...)
 	}
 	findings = append(findings, s.secret.FindingsNow(ctx)...)
 	findings = append(findings, s.certificateFindings()...)
@@ -142,36 +144,6 @@ func (s *Sidecar) gatherRebuildFacts(ctx context.Context, facts *doctor.Facts, w
 	facts.Bytes = decision.Bytes
 }
 
-// gatherKeylessTables adds the server's tables without a key to facts. It reads the definition of every table, which is
-// too slow for checks that are repeated.
-func (s *Sidecar) gatherKeylessTables(ctx context.Context, facts *doctor.Facts) {
-	if !facts.Server.Reachable {
-		return
-	}
-
-	var err error
-	facts.Keyless, err = s.server.KeylessTables(ctx)
-	if err != nil {
-		s.opts.Logger.Warn("cannot list the tables without a primary key", "error", err)
-	}
-}
-
-// gatherRestartFacts adds to facts how the running mysqld would behave after a restart: whether it would start
-// read-only, which settings it would lose, and whether resilver would make it writable again.
-func (s *Sidecar) gatherRestartFacts(ctx context.Context, facts *doctor.Facts) {
-	var err error
-	facts.ReadOnlySources, err = s.instance.ReadOnlyAtStart(ctx, facts.Server)
-	if err != nil {
-		s.opts.Logger.Debug("cannot determine whether mysqld will start read-only", "error", err)
-	}
-	facts.LostSettings, _ = s.instance.LostSettings(ctx, facts.Server) // fails for the same reasons as ReadOnlyAtStart
-
-	facts.StartsWritable = err == nil && len(facts.ReadOnlySources) == 0
-	facts.AutoSetWritable = s.currentConfig().Policy.OpenPrimary == config.OpenPrimaryAuto ||
-		s.raft.Primary().PromotedByResilver() ||
-		s.raft.Primary().CurrentLease() != nil
-}
-
 // configPath returns the absolute path of the configuration file, or "" if there is none.
 func (s *member) configPath() string {
 	if s.cfg.File() == "" {
@@ -206,104 +178,12 @@ func (s *Sidecar) awaitRole(ctx context.Context) {
 	})
 }
 
-// gatherServerFacts collects input for the checks of `resilver doctor`, and stores it in facts: the privileges that the
-// sidecar lacks, the server's variables, and what keeps the server from being a donor.
-func (s *Sidecar) gatherServerFacts(ctx context.Context, facts *doctor.Facts) {
-	var err error
-	verifiesChecksums := s.currentConfig().Verify.Checksum != config.ChecksumOff
-	facts.Grants, err = s.server.MissingGrants(ctx, verifiesChecksums, false)
-	if err != nil {
-		facts.GrantsErr = err.Error()
-	} else if len(facts.Grants) == 0 {
-		// The basic privileges are granted, so check those that row repairs and scans need in addition.
-		if s.currentConfig().RepairEnabled() {
-			facts.RepairGrants, _ = s.server.MissingGrants(ctx, verifiesChecksums, true)
-		}
-		if s.currentConfig().Scan.Every > 0 {
-			facts.ChecksumGrants, _ = s.server.MissingGrants(ctx, true, false)
-		}
-	}
-
-	facts.Settings, err = s.readDoctorVariables(ctx)
-	if err != nil {
-		s.opts.Logger.Debug("cannot read the server variables", "error", err)
-	}
-
-	if facts.Server.Reachable && facts.Server.Flavor == "mysql" {
-		copies, _ := s.server.SchemaCopies(ctx) // facts.Grants has the privileges that this lacks
-		facts.ScannedCopies = copies.Scanned
-	}
-	if facts.Server.Reachable && s.cfg.Node.Donor {
-		facts.MissingForDonor = s.donorServer.MissingPrerequisites(ctx, facts.Server)
-		facts.CloneObstacles = s.contents.FindObstacles(ctx)
-	}
-}
-
-// gatherEncryptionFacts adds to facts what the server encrypts, and whether a rebuild could use its keys.
-func (s *Sidecar) gatherEncryptionFacts(ctx context.Context, facts *doctor.Facts) {
-	found := &facts.Encryption
-	found.Encrypted = s.contents.AwaitLatest(ctx).Encrypted
-
-	var err error
-	switch {
-	case len(found.Encrypted) > 0:
-		var keys keystore.Keys
-		keys, found.Problem, err = s.instance.FindKeys(ctx, facts.Server)
-		found.KeyFile = keys.File
-	case facts.EncryptsBinlogs():
-		found.Problem, err = s.instance.WhyRestartLosesKeys(ctx, facts.Server, false)
-	default:
-		return
-	}
-	if err != nil {
-		found.Problem = "its keys could not be checked: " + err.Error()
-	}
-
-	// Other checks report the errors of these two.
-	if facts.EncryptsBinlogs() {
-		found.DumpGrants, _ = s.server.MissingBinlogDumpGrants(ctx)
-	}
-	area, _ := datadir.StagingAreaFor(facts.Server.Datadir, s.currentConfig().Rebuild.StagingDir)
-	found.StagingArea = cmp.Or(area.Root, "its staging area")
-}
-
-// gatherUnitFacts adds the problems of mysqld's systemd unit to facts, if systemd manages mysqld.
-func (s *Sidecar) gatherUnitFacts(ctx context.Context, facts *doctor.Facts) {
-	unit, ok := s.service.(*service.Systemd)
-	if !ok {
-		return
-	}
-	for _, problem := range service.UnitProblems(unit.Check(ctx)) {
-		facts.UnitProblems = append(facts.UnitProblems, doctor.Problem(problem))
-	}
-
-	sockets, err := unit.RestartLoopSockets(ctx)
-	if err != nil {
-		s.opts.Logger.Debug("cannot determine whether mysqld is socket-activated", "error", err)
-	}
-	facts.Sockets = sockets
-}
-
 // gatherFailoverFacts returns the input for the checks of `resilver doctor` on automatic failover. It ignores failed
 // queries, because other checks report their cause.
 func (s *Sidecar) gatherFailoverFacts(ctx context.Context) doctor.Failover {
-	record := s.raft.Primary()
-	facts := doctor.Failover{
-		Auto:           s.currentConfig().Policy.Failover == config.FailoverAuto,
-		Lease:          record.CurrentLease(),
-		StandbyRunning: s.leaseHolder.StandbyRunning(),
-	}
-
-	if record != nil {
-		primary := s.gossip.View().Nodes[record.Node]
-		facts.Primary = record.Node
-		facts.Exceptions = record.Exceptions()
-		if record.Node == s.cfg.Node.Name {
-			facts.Exceptions = s.exceptions.Last() // newer than the record
-		}
-		facts.Suspended = record.SemiSync != nil && !record.SemiSync.Protected()
-		facts.NoLeaseCondition = primary.ReportedState().Get(state.FailoverInactive)
-	}
+	facts := doctor.FailoverOf(s.cfg.Node.Name, s.raft.Primary(), s.gossip.View(), s.exceptions.Last())
+	facts.Auto = s.currentConfig().Policy.Failover == config.FailoverAuto
+	facts.StandbyRunning = s.leaseHolder.StandbyRunning()
 
 	facts.OtherTools, _ = s.server.DetectFailoverTools(ctx)
 	primarySettings, _ := s.server.PrimarySettings(ctx)

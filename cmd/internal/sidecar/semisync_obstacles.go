@@ -13,7 +13,7 @@ import (
 // semiSyncObstacles lists what keeps resilver from managing semi-sync on this node's running server.
 func (s *Sidecar) semiSyncObstacles(ctx context.Context, obs state.Observation) []model.SemiSyncObstacle {
 	node := s.cfg.Node.Name
-	settings, settingsErr := s.readDoctorVariables(ctx)
+	settings, settingsErr := s.checkup().Variables(ctx)
 	enabledBy, optionsErr := s.instance.SemiSyncAtStart(ctx, obs)
 	if err := errors.Join(settingsErr, optionsErr); err != nil {
 		return []model.SemiSyncObstacle{{

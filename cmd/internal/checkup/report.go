@@ -1,4 +1,4 @@
-package sidecar
+package checkup
 
 import (
 	"bufio"
@@ -15,23 +15,22 @@ import (
 	"resilver/watchdog/state"
 )
 
-// buildDoctorReport returns what `resilver doctor --report` prints: versions, server variables and this node's latest
+// Report returns what `resilver doctor --report` prints: versions, server variables and this node's latest
 // clone. It returns nil if mysqld does not respond.
-func (s *Sidecar) buildDoctorReport(facts doctor.Facts) *admin.Report {
+func (c Local) Report(facts doctor.Facts, history []model.Record) *admin.Report {
 	if !facts.Server.Reachable || facts.Settings == nil {
 		return nil
 	}
 	report := &admin.Report{
-		Resilver: s.opts.Version,
+		Resilver: c.Version,
 		System:   osDescription(),
-		Manager:  s.cfg.MySQL.Service.Kind,
+		Manager:  c.Config.MySQL.Service.Kind,
 		Server:   strings.TrimSpace(facts.Settings["version"] + " " + facts.Settings["version_comment"]),
 		Settings: doctor.ReportedVariables(facts.Settings),
 	}
 
-	history := s.raft.State().History
 	i := slices.IndexFunc(history, func(r model.Record) bool {
-		return r.Node == s.cfg.Node.Name && r.Outcome != "" && !r.IsRestoreTest() && (r.TestsCloning() || hasStep(r, state.StepStage))
+		return r.Node == c.Config.Node.Name && r.Outcome != "" && !r.IsRestoreTest() && (r.TestsCloning() || r.HasStep(state.StepStage))
 	})
 	if i >= 0 {
 		clone := history[i]
