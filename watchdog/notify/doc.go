@@ -10,4 +10,6 @@
 //
 // This needs neither a leader nor quorum, and a message stays queued on every node until one has delivered it. The
 // price is a duplicate, with the same id, if the sender dies or is partitioned before the others have read its ledger.
+//
+// checker.go serves `resilver webhook test` and `resilver doctor`.
 package notify

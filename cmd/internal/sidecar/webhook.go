@@ -2,12 +2,9 @@ package sidecar
 
 import (
 	"context"
-	"fmt"
 	"net/http"
-	"os"
 	"sync"
 
-	"resilver/config/quote"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/doctor"
 	"resilver/watchdog/model"
@@ -102,53 +99,17 @@ func (s *member) TestWebhook(ctx context.Context, by string) (admin.WebhookTest,
 		return admin.WebhookTest{}, admin.UsageErrorf("%s has no webhook: store the URL in a file, set notify.webhook_file to its path, and reload the sidecar (docs/notifications.md)", node)
 	}
 
-	id, err := s.notifier.SendTest(ctx, by)
-	if mismatch := s.webhook.FormatMismatch(); mismatch != nil { // the response does not show this reliably
-		return admin.WebhookTest{}, fmt.Errorf("%s uses the wrong webhook format: %w. Fix: %s", node, mismatch, s.webhookFormatFix(mismatch))
-	}
-	if err != nil {
-		return admin.WebhookTest{}, fmt.Errorf("%s could not deliver the test message: %w; %s", node, err, s.webhookFix())
-	}
-	return admin.WebhookTest{ID: id, Node: node}, nil
+	return s.webhookChecker().Test(ctx, by)
 }
 
-// webhookFix returns the advice for an operator after a failed webhook request.
-func (s *member) webhookFix() string {
-	return "check the URL in " + s.cfg.Notify.WebhookFile + " and the receiver, then run `resilver webhook test` on " + s.cfg.Node.Name
-}
-
-func (s *member) webhookFormatFix(mismatch *notify.FormatError) string {
-	return "set notify.webhook_format to " + mismatch.Want + " on " + s.cfg.Node.Name + " and reload the sidecar"
-}
-
-// webhookFindings checks the webhook for `resilver doctor`, without sending a message. It reports problems as warnings,
-// never as failures, because a failed doctor check can keep the node from starting to heal.
-func (s *member) webhookFindings() (found doctor.Findings) {
+// webhookFindings checks the webhook for `resilver doctor`, if there is one.
+func (s *member) webhookFindings() doctor.Findings {
 	if s.notifier == nil {
 		return nil
 	}
+	return s.webhookChecker().Findings()
+}
 
-	const id = "webhook"
-	file := s.cfg.Notify.WebhookFile
-	if err := s.webhook.CheckFile(); err != nil {
-		found.Warn(id, "the webhook cannot be used: "+err.Error(),
-			"store the URL in "+file+"; under systemd, the sidecar cannot read files in /home, /root or /tmp")
-		return found
-	}
-
-	if mismatch := s.webhook.FormatMismatch(); mismatch != nil {
-		found.Warn(id, "notify.webhook_format is wrong: "+mismatch.Error(), s.webhookFormatFix(mismatch))
-	}
-
-	inContainer := s.opts.Secret != nil // where secrets are mounted world-readable
-	if info, err := os.Stat(file); err == nil && info.Mode().Perm()&0o077 != 0 && !inContainer {
-		found.Warn(id, "other users can access the webhook URL in "+file, "run `chmod 600 "+quote.Shell(file)+"` on "+s.cfg.Node.Name)
-	}
-	if last := s.notifier.LastFailure(); last.Err != nil {
-		found.Warn(id, fmt.Sprintf("the last webhook request failed at %s: %v", state.StampOf(last.At), last.Err), s.webhookFix())
-	}
-	if len(found) == 0 {
-		found.Pass(id, "%s contains a webhook URL", file)
-	}
-	return found
+func (s *member) webhookChecker() notify.Checker {
+	return notify.Checker{Node: s.cfg.Node.Name, Webhook: s.webhook, Notifier: s.notifier, InContainer: s.opts.Secret != nil}
 }
