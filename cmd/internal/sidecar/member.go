@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"resilver/cmd/internal/liveconfig"
 	"resilver/config"
 	"resilver/config/secret"
 	"resilver/gossip"
@@ -36,7 +37,7 @@ type member struct {
 	opts Options
 
 	files         *statedir.Dir
-	settings      *settings
+	settings      *liveconfig.Settings
 	secretsDigest [sha256.Size]byte // of the secret files at the start; see Reload
 	peerPort      *peer.Port
 	gossip        *gossip.Gossip
@@ -373,7 +374,7 @@ func (s *member) roleOf(node string) state.RoleVerdict {
 
 // currentConfig returns the configuration file merged with the cluster-wide settings.
 func (s *member) currentConfig() *config.Config {
-	c, _ := s.settings.current()
+	c, _ := s.settings.Current()
 	return c
 }
 

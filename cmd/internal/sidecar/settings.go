@@ -1,70 +1,21 @@
 package sidecar
 
 import (
+	"context"
 	"crypto/sha256"
 	"fmt"
 	"strconv"
-	"sync"
 	"time"
 
 	"golang.org/x/time/rate"
 
+	"resilver/cmd/internal/liveconfig"
 	"resilver/config"
-	"resilver/gossip/consensus"
 	"resilver/healing/rebuild"
+	"resilver/watchdog/admin"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
-
-// settings holds the effective configuration: the configuration file merged with the cluster-wide settings. Every key
-// that can change while the sidecar runs must be read from here.
-type settings struct {
-	// clusterWide returns the cluster-wide settings from Raft.
-	clusterWide func() (keys map[string]consensus.Setting, version uint64)
-	// onChange is called after each merge, with mu held.
-	onChange func(effective *config.Config, clusterWide map[string]string, refused config.Problems)
-
-	mu        sync.Mutex
-	file      *config.Config
-	version   uint64          // the version of the cluster-wide settings in effective
-	effective *config.Config  // nil if the merge must be repeated
-	refused   config.Problems // the cluster-wide settings that cannot be applied on this node
-}
-
-// current returns the effective configuration, and the cluster-wide settings that cannot be applied on this node.
-func (s *settings) current() (*config.Config, config.Problems) {
-	keys, version := s.clusterWide()
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	if s.effective == nil || version > s.version {
-		values := settingValues(keys)
-		s.effective, s.refused = s.file.WithShared(values)
-		s.version = version
-		s.onChange(s.effective, values, s.refused)
-	}
-	return s.effective, s.refused
-}
-
-// settingValues returns the values of the cluster-wide settings by key, without their authors and times.
-func settingValues(clusterWide map[string]consensus.Setting) map[string]string {
-	values := map[string]string{}
-	for path, setting := range clusterWide {
-		values[path] = setting.Value
-	}
-	return values
-}
-
-// reload stores a newly loaded configuration file in place of the previous one. The next call of s.current merges it
-// with the cluster-wide settings.
-func (s *settings) reload(file *config.Config) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-
-	s.file = file
-	s.effective = nil
-}
 
 // buildSettings starts to track the effective configuration. It also creates the rate limiter for clones that this node
 // sends as a donor, which follows the configuration key donor.max_rate.
@@ -79,28 +30,7 @@ func (s *Sidecar) buildSettings() error {
 // change.
 func (s *member) trackSettings(onChange func(*config.Config)) {
 	s.secretsDigest = digestSecretFiles(s.cfg)
-	s.settings = &settings{
-		clusterWide: s.raft.Settings,
-		file:        s.cfg,
-		onChange: func(effective *config.Config, clusterWide map[string]string, refused config.Problems) {
-			onChange(effective)
-
-			if len(clusterWide) > 0 {
-				s.opts.Logger.Info("loaded cluster-wide settings", "set", clusterWide)
-			}
-			for _, problem := range refused {
-				s.opts.Logger.Warn("cannot apply a cluster-wide setting on this node",
-					"path", problem.Path, "message", problem.Message, "cure", problem.Hint)
-			}
-		},
-	}
-}
-
-// localConfig returns the configuration file without the cluster-wide settings.
-func (s *settings) localConfig() *config.Config {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.file
+	s.settings = liveconfig.New(s.cfg, s.raft, onChange, s.opts.Logger)
 }
 
 // drillSchedule implements [watchdog.Schedule] with the current value of policy.drill. The function returns the
@@ -137,7 +67,7 @@ func (s *Sidecar) policy() policy.Policy {
 		MaxReportAge: s.maxReportAge(),
 	}
 	if !current.ObserveOnly() {
-		current.ObserveReason, _ = s.healGate.waitReason()
+		current.ObserveReason, _ = s.healGate.WaitReason()
 	}
 	return current
 }
@@ -170,7 +100,7 @@ func (s *Sidecar) refreshRebuildOptions(opts *rebuild.Options) {
 // was the whole change. It returns false if the sidecar must be restarted, because another setting, a password file or
 // the gossip key file has changed.
 func (s *member) Reload(file *config.Config) bool {
-	s.settings.reload(file)
+	s.settings.Reload(file)
 	return !s.cfg.NeedsRestart(file) && digestSecretFiles(file) == s.secretsDigest
 }
 
@@ -195,4 +125,16 @@ func errorRemedies(configured map[string]string) map[int]state.Remedy {
 		}
 	}
 	return remedies
+}
+
+// buildHealGate builds the component that makes this node pass the checks of `resilver doctor` before it leaves observe
+// mode. That applies when an operator switches the whole cluster to heal mode. A pass that an earlier run of the
+// sidecar has saved still counts.
+func (s *Sidecar) buildHealGate() error {
+	s.healGate = liveconfig.NewHealGate(s.settings, s.files, s.opts.Logger)
+	return nil
+}
+
+func (s *Sidecar) runHealGate(ctx context.Context) error {
+	return s.healGate.Run(ctx, func(ctx context.Context) admin.Doctor { return (&daemon{s}).runDoctor(ctx, false) })
 }

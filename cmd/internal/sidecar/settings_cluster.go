@@ -4,14 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
 	"resilver/config"
-	"resilver/gossip/consensus"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/doctor"
 	"resilver/watchdog/model"
@@ -20,64 +18,14 @@ import (
 
 // effectiveSettings returns the value and origin on this node of every key that can change at run time.
 func (s *Sidecar) effectiveSettings(context.Context) (model.Settings, error) {
-	cfg, refused := s.settings.current()
-	clusterWide, version := s.raft.Settings()
-
-	result := model.Settings{File: cfg.File(), Version: version}
-	for _, key := range cfg.LiveKeys() {
-		setting := describeSetting(key, clusterWide)
-		if i := slices.IndexFunc(refused, func(p config.Problem) bool { return p.Path == key.Path }); i >= 0 {
-			setting.Refused = refused[i].Message
-		}
-		result.Keys = append(result.Keys, setting)
-	}
-
-	if cfg.Policy.Mode == config.ModeHeal {
-		result.ObserveReason, result.Checking = s.healGate.waitReason()
-	}
-	return result, nil
-}
-
-// describeSetting returns a key's value and its origin: `resilver setup`, the file, the cluster or the default.
-func describeSetting(key config.Key, clusterWide map[string]consensus.Setting) model.Setting {
-	setting := model.Setting{
-		Path:  key.Path,
-		Value: key.Value,
-		From:  model.FromDefault,
-		Line:  key.Line,
-	}
-	recorded, isRecorded := clusterWide[key.Path]
-
-	switch {
-	case key.BySetup:
-		setting.From = model.FromSetup
-	case key.Line > 0:
-		setting.From = model.FromFile
-	case isRecorded && config.IsShared(key.Path):
-		setting.From = model.FromCluster
-		setting.By = recorded.By
-		setting.At = recorded.At
-	}
-	return setting
+	return s.settings.Describe(s.healGate), nil
 }
 
 // ignoredSettings returns the cluster-wide settings that cannot be applied on this node. If there are any, it also
 // returns the configuration of each data node. `resilver doctor` uses that to name the configuration files that lack
 // such a key.
 func (d *daemon) ignoredSettings(ctx context.Context) (ignored []doctor.IgnoredSetting, nodes []admin.NodeConfig) {
-	_, refused := d.settings.current()
-	clusterWide, _ := d.raft.Settings()
-	for _, problem := range refused {
-		if setting, ok := clusterWide[problem.Path]; ok {
-			ignored = append(ignored, doctor.IgnoredSetting{
-				Path:      problem.Path,
-				Value:     setting.Value,
-				By:        setting.By,
-				Reason:    problem.Message,
-				LocalOnly: !config.IsShared(problem.Path),
-			})
-		}
-	}
+	ignored = d.settings.Ignored()
 	if len(ignored) == 0 {
 		return nil, nil
 	}
@@ -146,11 +94,8 @@ func (s *member) Configure(ctx context.Context, req admin.ConfigRequest, by stri
 	if len(req.Set) == 0 {
 		return admin.Config{}, admin.UsageErrorf("specify a key")
 	}
-	changes, err := normalizeSettings(req.Set)
+	changes, err := s.settings.Prepare(req.Set)
 	if err != nil {
-		return admin.Config{}, admin.UsageErrorf("%v", err)
-	}
-	if err := s.checkSettings(changes); err != nil {
 		return admin.Config{}, admin.UsageErrorf("%v", err)
 	}
 
@@ -185,56 +130,4 @@ func (s *member) explainConfigureError(err error, req admin.ConfigRequest) error
 		return fmt.Errorf("%w (to set observe mode on a single node, run `resilver install --mode observe` on it)", err)
 	}
 	return err
-}
-
-// normalizeSettings returns a copy of changes in which each value is spelled so that older releases can parse it. The
-// map holds new values by configuration key. A nil value unsets its key, and is kept.
-func normalizeSettings(changes map[string]*string) (map[string]*string, error) {
-	out := maps.Clone(changes)
-	for _, path := range slices.Sorted(maps.Keys(changes)) {
-		if changes[path] == nil {
-			continue
-		}
-
-		value, err := config.NormalizeShared(path, *changes[path])
-		if err != nil {
-			return nil, err
-		}
-		out[path] = &value
-	}
-	return out, nil
-}
-
-// checkSettings validates changes together with the existing cluster-wide settings; a nil value unsets a key. It
-// refuses a result that is invalid on every node, or that this node could not apply.
-func (s *member) checkSettings(changes map[string]*string) error {
-	clusterWide, _ := s.raft.Settings()
-	values := settingValues(clusterWide)
-	_, refusedBefore := s.settings.localConfig().WithShared(values)
-
-	for path, value := range changes {
-		if value != nil {
-			values[path] = *value
-			continue
-		}
-		if _, isSet := clusterWide[path]; !isSet {
-			return fmt.Errorf("%s is not set cluster-wide; run `resilver config` to list the settings", path)
-		}
-		delete(values, path)
-	}
-
-	// Another release may have stored keys that this one does not apply cluster-wide. They must not block a change.
-	maps.DeleteFunc(values, func(path, _ string) bool { return changes[path] == nil && !config.IsShared(path) })
-	if err := config.CheckShared(values); err != nil {
-		return err
-	}
-
-	_, refused := s.settings.localConfig().WithShared(values)
-	newlyRefused := slices.DeleteFunc(refused, func(p config.Problem) bool {
-		return slices.ContainsFunc(refusedBefore, func(old config.Problem) bool { return old.Path == p.Path })
-	})
-	if len(newlyRefused) > 0 {
-		return newlyRefused
-	}
-	return nil
 }

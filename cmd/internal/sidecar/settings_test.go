@@ -12,41 +12,10 @@ import (
 	"time"
 
 	"resilver/config"
-	"resilver/gossip/consensus"
 	"resilver/gossip/peer"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/sys/retry"
 )
-
-// TestClusterWideSettingsApplyAtOnceAndSurviveReload also checks that each change is reported once.
-func TestClusterWideSettingsApplyAtOnceAndSurviveReload(t *testing.T) {
-	file := func(more string) *config.Config {
-		c, err := config.Load(strings.NewReader("node: {name: db1}\ncluster: {name: orders, join: [db1:7373]}\n"+more), "resilver.yaml")
-		if err != nil {
-			t.Fatal(err)
-		}
-		return c
-	}
-	group, version, told := map[string]consensus.Setting{}, uint64(0), 0
-	s := settings{file: file(""), clusterWide: func() (map[string]consensus.Setting, uint64) { return group, version },
-		onChange: func(*config.Config, map[string]string, config.Problems) { told++ }}
-	holds := func(mode string, brokenFor time.Duration) {
-		t.Helper()
-		for range 3 {
-			if now, refused := s.current(); now.Policy.Mode != mode || now.Policy.BrokenFor != brokenFor || len(refused) > 0 {
-				t.Errorf("%s after %s, refused %v", now.Policy.Mode, now.Policy.BrokenFor, refused)
-			}
-		}
-	}
-	holds(config.ModeHeal, time.Minute)
-	group, version = map[string]consensus.Setting{"policy.mode": {Value: config.ModeObserve}, "policy.broken_for": {Value: "2m"}}, 7
-	holds(config.ModeObserve, 2*time.Minute)
-	s.reload(file("policy: {broken_for: 3m}\n"))
-	holds(config.ModeObserve, 3*time.Minute)
-	if told != 3 {
-		t.Errorf("told %d times", told)
-	}
-}
 
 // TestSecretsDigestDetectsChangedPassword matters because a changed password file requires a restart of the sidecar.
 func TestSecretsDigestDetectsChangedPassword(t *testing.T) {

@@ -10,7 +10,7 @@
 //   - arbiter.go, arbiter_admin.go: a node without mysqld
 //   - healer.go, scan.go, datachecks.go, role.go, fence.go, virtualip.go, liveness.go, crash.go, replication.go: wiring
 //     of the healing packages
-//   - settings.go: the effective configuration, whose whole policy is passed to the watchdog
+//   - settings.go: passes the effective configuration to the components
 //   - settings_cluster.go: the cluster-wide settings that `resilver config` shows and sets
 //   - secret*.go: the cluster secret of nodes in containers; gossipkey.go: rotation of the gossip key
 //   - admin.go: the commands that plan and start rebuilds; accept.go, status.go, history.go, nodes.go, restart.go and
@@ -36,6 +36,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"resilver/cmd/internal/clustersecret"
+	"resilver/cmd/internal/liveconfig"
 	"resilver/config"
 	"resilver/config/secret"
 	"resilver/healing"
@@ -123,7 +124,7 @@ type Sidecar struct {
 	wasWritablePrimary bool // at the previous probe
 
 	// Healing and cloning.
-	healGate          *healGate
+	healGate          *liveconfig.HealGate
 	healer            *healing.Healer
 	healerResumed     atomic.Bool // the healer has resumed what an earlier process left unfinished
 	preflight         preflight.Options
@@ -295,7 +296,7 @@ func (s *Sidecar) backgroundTasks() []func(context.Context) error {
 		s.newTestScheduler(starter).Run,
 		s.runKeeper,
 		s.newArchiver().Run,
-		s.healGate.run,
+		s.runHealGate,
 		s.recorder.Run,
 		s.role.Run,
 		s.roleHook.Run,

@@ -1,11 +1,13 @@
-package sidecar
+package liveconfig
 
 import (
 	"context"
+	"log/slog"
 	"sync"
 	"time"
 
 	"resilver/config"
+	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
@@ -18,40 +20,38 @@ const healGateCheckTimeout = 2 * time.Minute
 // healGateRetryInterval is the pause after the heal gate's checks have failed.
 const healGateRetryInterval = time.Minute
 
-// healGate delays healing on a node whose own configuration says policy.mode: observe, after an operator has set the
+// HealGate delays healing on a node whose own configuration says policy.mode: observe, after an operator has set the
 // mode to heal for the whole cluster. The node starts to heal once none of the checks of `resilver doctor` fails.
-type healGate struct {
-	sidecar   *Sidecar
+type HealGate struct {
+	settings  *Settings
+	logger    *slog.Logger
 	passedFor *statedir.File[state.Stamp] // the time of the cluster-wide setting for which the checks have passed
 
 	mu            sync.Mutex
 	failureReason string // why the latest checks failed
 }
 
-// buildHealGate builds the component that makes this node pass the checks of `resilver doctor` before it leaves observe
-// mode. That applies when an operator switches the whole cluster to heal mode. A pass that an earlier run of the
-// sidecar has saved still counts.
-func (s *Sidecar) buildHealGate() error {
-	s.healGate = &healGate{sidecar: s, passedFor: statedir.Open[state.Stamp](s.files, statedir.HealGateFile)}
-	return nil
+// NewHealGate returns a HealGate. A pass that an earlier run of the sidecar has saved in files still counts.
+func NewHealGate(settings *Settings, files *statedir.Dir, logger *slog.Logger) *HealGate {
+	return &HealGate{settings: settings, logger: logger, passedFor: statedir.Open[state.Stamp](files, statedir.HealGateFile)}
 }
 
 // requestedAt returns when an operator switched the whole cluster to heal mode (the configuration key policy.mode).
 // That time matters only if this node's own configuration file says observe mode. The node must then pass the checks of
 // `resilver doctor` before it heals. In all other cases, requestedAt returns the zero time.
-func (g *healGate) requestedAt() state.Stamp {
-	clusterWide, _ := g.sidecar.raft.Settings()
-	if g.sidecar.settings.localConfig().Policy.Mode != config.ModeObserve ||
-		g.sidecar.currentConfig().Policy.Mode != config.ModeHeal {
+func (g *HealGate) requestedAt() state.Stamp {
+	clusterWide, _ := g.settings.raft.Settings()
+	effective, _ := g.settings.Current()
+	if g.settings.Local().Policy.Mode != config.ModeObserve || effective.Policy.Mode != config.ModeHeal {
 		return state.Stamp{}
 	}
 	return clusterWide["policy.mode"].At
 }
 
-// waitReason returns why this node does not heal yet, although an operator has switched the whole cluster to heal mode.
+// WaitReason returns why this node does not heal yet, although an operator has switched the whole cluster to heal mode.
 // The node must first pass the checks of `resilver doctor`. The reason is "" if it has passed them or does not need to.
 // The second result is true while the node waits for the first run of those checks to finish.
-func (g *healGate) waitReason() (reason string, checking bool) {
+func (g *HealGate) WaitReason() (reason string, checking bool) {
 	requestedAt := g.requestedAt()
 
 	g.mu.Lock()
@@ -66,15 +66,15 @@ func (g *healGate) waitReason() (reason string, checking bool) {
 	return g.failureReason, false
 }
 
-// run runs the checks of `resilver doctor` whenever this node must pass them before it may heal, and repeats them after
+// Run runs the checks of `resilver doctor` whenever this node must pass them before it may heal, and repeats them after
 // a failure. It returns when ctx is cancelled.
-func (g *healGate) run(ctx context.Context) error {
+func (g *HealGate) Run(ctx context.Context, runDoctor func(context.Context) admin.Doctor) error {
 	for retry.Wait(ctx, time.Second) == nil {
-		if reason, _ := g.waitReason(); reason == "" {
+		if reason, _ := g.WaitReason(); reason == "" {
 			continue
 		}
 
-		passed := g.runChecks(ctx, g.requestedAt())
+		passed := g.runChecks(ctx, runDoctor, g.requestedAt())
 		if !passed && retry.Wait(ctx, healGateRetryInterval) != nil {
 			return nil
 		}
@@ -85,10 +85,10 @@ func (g *healGate) run(ctx context.Context) error {
 // runChecks runs the checks of `resilver doctor` once, and reports whether they passed. requestedAt is when an operator
 // switched the cluster to heal mode. If the checks pass, runChecks saves that time, which allows this node to heal
 // until the mode is set again.
-func (g *healGate) runChecks(ctx context.Context, requestedAt state.Stamp) bool {
+func (g *HealGate) runChecks(ctx context.Context, runDoctor func(context.Context) admin.Doctor, requestedAt state.Stamp) bool {
 	ctx, cancel := context.WithTimeout(ctx, healGateCheckTimeout)
 	defer cancel()
-	result := (&daemon{g.sidecar}).runDoctor(ctx, false)
+	result := runDoctor(ctx)
 
 	failure := ""
 	if err := ctx.Err(); err != nil {
@@ -103,7 +103,7 @@ func (g *healGate) runChecks(ctx context.Context, requestedAt state.Stamp) bool 
 	passed := failure == ""
 	if passed {
 		g.passedFor.Set(requestedAt)
-		g.sidecar.opts.Logger.Info("healing enabled by the cluster-wide policy.mode")
+		g.logger.Info("healing enabled by the cluster-wide policy.mode")
 	}
 
 	g.mu.Lock()
