@@ -31,13 +31,17 @@ func (a arbiterAPI) Status(ctx context.Context) (admin.Status, error) {
 // RebuildHistory returns the rebuilds and failovers that Raft has recorded, newest first. Unlike a data node's history,
 // it lacks the recovery actions that needed no clone, such as restarts of replication.
 func (a arbiterAPI) RebuildHistory(context.Context) ([]model.Record, error) {
-	return sortNewestFirst(a.raftHistory(nil)), nil
+	return a.history(), nil
+}
+
+func (a arbiterAPI) history() []model.Record {
+	return model.HistoryOf(a.raft.State(), a.gossip.View(), a.maxReportAge(), nil, nil)
 }
 
 // Events returns the events that the arbiter has logged since the given time, merged with the rebuilds and failovers
 // that Raft has recorded.
 func (a arbiterAPI) Events(_ context.Context, since time.Time) ([]model.Event, error) {
-	return events.Merge(a.events.Since(since), sortNewestFirst(a.raftHistory(nil)), since), nil
+	return events.Merge(a.events.Since(since), a.history(), since), nil
 }
 
 // Doctor checks the state directory and the connections to the other nodes.

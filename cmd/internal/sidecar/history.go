@@ -8,39 +8,12 @@ import (
 
 	"resilver/watchdog/events"
 	"resilver/watchdog/model"
-	"resilver/watchdog/state"
 )
 
 // RebuildHistory returns the cluster's past rebuilds and failovers, newest first. It includes the recovery actions that
 // needed no clone, such as restarts of replication.
 func (d *daemon) RebuildHistory(ctx context.Context) ([]model.Record, error) {
-	return sortNewestFirst(append(d.raftHistory(d.healer.Running()), d.remedyHistory(ctx)...)), nil
-}
-
-// raftHistory returns the rebuilds and failovers that Raft has recorded. It adds the progress of unfinished rebuilds,
-// which Raft does not record. This node's progress comes from ownRebuild, which is nil if no rebuild is running here.
-// Another node's progress comes from gossip.
-func (s *member) raftHistory(ownRebuild *model.Record) []model.Record {
-	cluster := s.raft.State()
-	history := slices.Clone(cluster.History)
-	for _, change := range cluster.Failovers {
-		history = append(history, model.FailoverRecord(change))
-	}
-
-	view := s.gossip.View()
-	for i, record := range history {
-		if record.IsUploading(view, s.maxReportAge()) {
-			history[i].Outcome, history[i].Error, history[i].Ended = "", "", state.Stamp{}
-		} else if record.Outcome != "" {
-			continue
-		}
-		if ownRebuild != nil && ownRebuild.ID == record.ID {
-			history[i] = *ownRebuild
-		} else if progress := view.Nodes[record.Node].Progress; progress != nil && progress.ID == record.ID && !record.AwaitsUpload() {
-			history[i].Bytes = progress.Bytes
-		}
-	}
-	return history
+	return model.HistoryOf(d.raft.State(), d.gossip.View(), d.maxReportAge(), d.healer.Running(), d.remedyHistory(ctx)), nil
 }
 
 // remedyHistory returns the past remedies of this node and of all nodes that respond. A remedy here is a recovery
@@ -71,12 +44,6 @@ func (d *daemon) fetchPeerRemedies(ctx context.Context) (remedies []model.Record
 	}
 	requests.Wait()
 	return remedies
-}
-
-// sortNewestFirst sorts history in place by start time, and returns it.
-func sortNewestFirst(history []model.Record) []model.Record {
-	slices.SortStableFunc(history, func(a, b model.Record) int { return b.Started.Compare(a.Started.Time) })
-	return history
 }
 
 // buildEvents builds the log of changes in the whole cluster. The log samples the cluster twice per probe interval, so
