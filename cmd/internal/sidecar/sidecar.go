@@ -8,11 +8,11 @@
 // Start with sidecar.go and build.go, which list the components and their order. Then:
 //   - member.go, member_admin.go: membership of the cluster, which an arbiter has too
 //   - arbiter.go, arbiter_admin.go: a node without mysqld
-//   - healer.go, scan.go, datachecks.go, role.go, fence.go, virtualip.go, liveness.go, crash.go, replication.go: wiring
-//     of the healing packages
+//   - healer.go, scan.go, datachecks.go, role.go, fence.go, virtualip.go, liveness.go, crash.go, replication.go,
+//     logins.go, provision.go: wiring of the healing packages
 //   - settings.go: passes the effective configuration to the components
 //   - settings_cluster.go: the cluster-wide settings that `resilver config` shows and sets
-//   - secret*.go: the cluster secret of nodes in containers; gossipkey.go: rotation of the gossip key
+//   - secret.go: the cluster secret of nodes in containers; gossipkey.go: rotation of the gossip key
 //   - admin.go: the commands that plan and start rebuilds; accept.go, status.go, history.go, nodes.go, restart.go and
 //     doctor*.go serve the commands of those names
 //   - backup.go: wiring of scheduled backups and of their store
