@@ -22,6 +22,9 @@ type LeaseRenewal struct {
 	SidecarStart time.Duration `json:"sidecar_start,omitempty"`
 	// UnresponsiveFor is the time since the primary's mysqld last responded.
 	UnresponsiveFor time.Duration `json:"silent"`
+	// NeverResponded means that it has not responded since the sender started. UnresponsiveFor then counts from that
+	// start. Releases up to 0.6 do not send it.
+	NeverResponded bool `json:"never_responded,omitempty"`
 	// Last is its state at that time; nil if it has not responded since the sidecar started.
 	Last *LastSeen `json:"last,omitempty"`
 	// Shutdown is empty unless mysqld is known to be shutting down, or to have shut down.
@@ -76,6 +79,9 @@ type Liveness struct {
 	// lease renewal. Without such an event, both count from when this sidecar started listening.
 	UnresponsiveFor time.Duration `json:"silent"`
 	SinceRenewal    time.Duration `json:"unrenewed"`
+	// SinceSeenAlive is the time since mysqld was last seen to respond. Unlike UnresponsiveFor, it does not assume that
+	// mysqld responded when a sidecar started. It is nil if this sidecar knows of no response, or is of release 0.6 or older.
+	SinceSeenAlive *time.Duration `json:"since_seen_alive,omitempty"`
 	// SidecarStopped means that the primary's sidecar was told to stop shortly before mysqld was last known to be
 	// alive, and that no new sidecar has found mysqld running since.
 	SidecarStopped bool `json:"left,omitempty"`

@@ -4,6 +4,7 @@ package simulation
 
 import (
 	"fmt"
+	"math"
 	"os"
 	"slices"
 	"testing"
@@ -382,6 +383,28 @@ func TestFenceDuringAHungDiskIsNotTakenForAnOperators(t *testing.T) {
 			db1.Isolate(15 * time.Second)
 			c.Sleep(20 * time.Second)
 			c.Expect(c.AwaitHealthy() == db1, "there was a failover")
+		})
+	}
+}
+
+func TestDowntimeIncludesTheTimeBeforeASidecarRestart(t *testing.T) {
+	inParallel(t)
+	for _, restarted := range []string{"db1", "db3"} {
+		subScenario(t, restarted, failoverSetup(mysqlsim.MySQL, Managed), func(c *Cluster) {
+			db1, db2, _ := c.firstThree()
+			c.pauseAutomation()
+			failedAt := machine.Now()
+			db1.KillServer(2 * time.Minute)
+			c.Sleep(30 * time.Second)
+			c.Node(restarted).KillSidecar(time.Second)
+			c.Sleep(15 * time.Second)
+			db2.MustRun("resume")
+
+			next := c.AwaitNewPrimary(db1, 30*time.Second)
+			c.Sleep(5 * time.Second)
+			took := next.madeWritableAt.Sub(failedAt).Seconds()
+			recorded := next.LastFailover().WriteDowntimeSeconds
+			c.Expect(math.Abs(recorded-took) < 3, "a downtime of %.0f s is recorded as %.0f s", took, recorded)
 		})
 	}
 }

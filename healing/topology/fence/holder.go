@@ -68,7 +68,8 @@ type LeaseHolder struct {
 	armedChanged chan struct{} // closed and replaced when the holder is armed or disarmed
 	own          HolderState
 	other        HolderState   // as last read from the store
-	lastAlive    time.Duration // when mysqld last answered
+	lastAlive    time.Duration // when mysqld last answered, or else when this process started
+	responded    bool          // mysqld has answered since this process started
 	writeFailed  time.Duration // when a write to the store last failed; zero if none has
 	history      observationHistory
 	shutdown     shutdownTracker

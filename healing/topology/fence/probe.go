@@ -153,6 +153,7 @@ func (h *LeaseHolder) recordProbe(lease *LeaseConfig, result probeResult) {
 	}
 	if result.alive {
 		h.lastAlive = h.opts.Clock()
+		h.responded = true
 	}
 	// Once its clients were disconnected for a shutdown, the server completes waiting commits that no client learns of.
 	if result.Reachable && !result.drained {

@@ -44,6 +44,7 @@ func (h *LeaseHolder) renewalRequest(lease *LeaseConfig, extend bool) (req model
 		Stopping:        h.stopping.Load(),
 		SidecarStart:    h.sidecarStart,
 		UnresponsiveFor: now - h.lastAlive,
+		NeverResponded:  !h.responded,
 		Last:            h.history.report(now),
 		Shutdown:        h.shutdown.report(),
 	}, attached

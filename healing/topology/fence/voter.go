@@ -21,7 +21,8 @@ type LeaseVoter struct {
 	promisedUntil time.Time // when the last promise to any node expires
 
 	primary          string        // the node that the fields below describe
-	aliveAt          time.Time     // when its mysqld was last known to respond
+	aliveAt          time.Time     // when its mysqld may last have responded
+	seenAliveAt      time.Time     // when its mysqld was last seen to respond; zero if it was not
 	renewedAt        time.Time     // when its last renewal arrived
 	probeReplyAt     time.Time     // when its mysqld last answered this voter's probe; reset by a renewal
 	sidecarStoppedAt time.Time     // when its sidecar announced that it was stopping
@@ -78,8 +79,12 @@ func (v *LeaseVoter) Renew(node string, req model.LeaseRenewal) error {
 	v.probeReply = model.NoReply
 	v.shutdown = req.Shutdown
 	v.trackSidecar(req, now)
-	if alive := now.Add(-req.UnresponsiveFor); alive.After(v.aliveAt) {
+	alive := now.Add(-req.UnresponsiveFor)
+	if alive.After(v.aliveAt) {
 		v.aliveAt = alive
+	}
+	if alive.After(v.seenAliveAt) && !req.NeverResponded {
+		v.seenAliveAt = alive
 	}
 	if req.Last != nil && now.Add(-req.Last.Ago).After(v.lastSeenAt) {
 		v.lastSeen = req.Last
@@ -110,6 +115,7 @@ func (v *LeaseVoter) trackPrimary(node string) {
 		v.shutdown = ""
 		v.primary = node
 		v.aliveAt = now
+		v.seenAliveAt = time.Time{}
 		v.renewedAt = now
 		v.probeReplyAt = time.Time{}
 		v.probeReply = model.NoReply
@@ -138,6 +144,9 @@ func (v *LeaseVoter) Liveness() (liveness model.Liveness, epoch uint64) {
 	liveness.SidecarStopped = v.aliveAt.Sub(v.sidecarStoppedAt) < maxShutdownTime
 	liveness.Shutdown = v.shutdown
 	liveness.ProbeReply = v.probeReply
+	if !v.seenAliveAt.IsZero() {
+		liveness.SinceSeenAlive = new(time.Since(v.seenAliveAt))
+	}
 	if !v.probeReplyAt.IsZero() {
 		liveness.SinceProbeReply = new(time.Since(v.probeReplyAt))
 	}
@@ -188,6 +197,7 @@ func (v *LeaseVoter) recordProbe(node string, sentAt time.Time, reply model.Prob
 		v.probeReplyAt = time.Time{}
 	case model.ReplyWritable, model.ReplyWithoutLogin:
 		v.aliveAt = time.Now()
+		v.seenAliveAt = v.aliveAt
 		v.probeReplyAt = sentAt
 	}
 }

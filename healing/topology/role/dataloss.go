@@ -216,7 +216,7 @@ func (p *failoverPlan) uptimeOf(replica *promotion.Candidate) time.Duration {
 func (p *failoverPlan) summary() *state.Failover {
 	failover := &state.Failover{
 		Cause:        state.SidecarUnreachable,
-		LastAliveAt:  state.StampOf(time.Now().Add(-p.unresponsiveFor())),
+		LastAliveAt:  state.StampOf(time.Now().Add(-p.sinceSeenAlive())),
 		MissingGTIDs: state.OneLine(p.missingGTIDs),
 	}
 	failover.Exceptions = p.record.Exceptions()

@@ -104,6 +104,24 @@ func (p *failoverPlan) unresponsiveFor() time.Duration {
 	return d
 }
 
+// sinceSeenAlive returns how long ago the primary failed, for the record of the failover. Waiting must go by
+// unresponsiveFor instead, for which a restarted sidecar assumes that the primary was alive until that start. If no
+// sidecar has seen the primary alive, the result is the longest time for which one has watched it.
+func (p *failoverPlan) sinceSeenAlive() time.Duration {
+	since, seen := p.minAge(func(s model.Liveness) *time.Duration {
+		if s.SinceSeenAlive == nil && (s.Last != nil || s.SinceProbeReply != nil) { // an older release
+			return &s.UnresponsiveFor
+		}
+		return s.SinceSeenAlive
+	})
+	if !seen {
+		for _, status := range p.witnesses() {
+			since = max(since, status.Liveness.UnresponsiveFor)
+		}
+	}
+	return since
+}
+
 // sinceRenewal returns the time since any replica or arbiter last received a renewal of the primary's lease.
 func (p *failoverPlan) sinceRenewal() time.Duration {
 	d, _ := p.minAge(func(s model.Liveness) *time.Duration { return &s.SinceRenewal })
