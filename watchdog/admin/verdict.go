@@ -3,8 +3,10 @@ package admin
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
+	"time"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
@@ -193,6 +195,14 @@ func (n *NodeStatus) problem() string {
 		return "failed its last " + n.Drill.Trigger
 	}
 	return ""
+}
+
+// AllowForLease raises FailoverSeconds to the remaining time of a primary lease, which a failover must wait for. Only a
+// lease from before policy.failover_after was lowered can be that long.
+func (s *Status) AllowForLease(remaining time.Duration) {
+	if s.FailoverSeconds != nil && remaining.Seconds() > *s.FailoverSeconds {
+		s.FailoverSeconds = new(math.Ceil(remaining.Seconds()))
+	}
 }
 
 // failoverSummary describes whether automatic failover is on and ready. The text begins with "failover:" only while

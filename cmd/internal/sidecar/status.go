@@ -45,6 +45,8 @@ func (d *daemon) Status(ctx context.Context) (admin.Status, error) {
 	}
 
 	status := d.clusterStatus(view, cluster, writes)
+	ownLease, _ := d.leaseHolder.WritableFor()
+	status.AllowForLease(ownLease)
 	if firstStart.Reason != "" {
 		status.FirstStart = &firstStart
 	}
@@ -104,7 +106,9 @@ func (s *member) clusterStatus(view state.View, cluster model.ConsensusState, wr
 	status.Writes = &writes
 
 	if lease := cluster.Primary.CurrentLease(); lease != nil {
+		liveness, _ := s.leaseVoter.Liveness()
 		status.FailoverSeconds = new(lease.FailoverAfter.Seconds())
+		status.AllowForLease(liveness.LeaseRemaining)
 	}
 	settings := s.currentConfig().Policy
 	failoverEnabled := settings.Failover == config.FailoverAuto && settings.Mode == config.ModeHeal

@@ -408,3 +408,18 @@ func TestDowntimeIncludesTheTimeBeforeASidecarRestart(t *testing.T) {
 		})
 	}
 }
+
+func TestStatusCountsTheLongerLeaseAfterTheDelayIsLowered(t *testing.T) {
+	scenario(t, failoverSetup(mysqlsim.MySQL, Managed), func(c *Cluster) {
+		db1, db2, _ := c.firstThree()
+		db1.MustRun("config", "set", "policy.failover_after=1m")
+		c.Sleep(30 * time.Second)
+		db1.MustRun("config", "set", "policy.failover_after=10s")
+		c.Sleep(8 * time.Second)
+
+		promised := time.Duration(min(*db1.Status().FailoverSeconds, *db2.Status().FailoverSeconds)) * time.Second
+		db1.PowerCycle(time.Minute)
+		next := c.expectReplacement(db1, promised-3*time.Second, promised+3*time.Second)
+		c.Expect(promised < time.Minute && *next.Status().FailoverSeconds == 10, "the lower delay has not taken effect")
+	})
+}
