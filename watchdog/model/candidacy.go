@@ -12,7 +12,7 @@ type Candidacy struct {
 	Diverged bool `json:"diverged,omitempty"`
 	// Skipped is only checked on a replica that the primary has refused and that is not Diverged.
 	Skipped SkippedPosition `json:"skipped,omitzero"`
-	// Stopping means that the service manager is about to stop this node's mysqld.
+	// Stopping means that the service manager is about to stop this node's mysqld, or has just done so.
 	Stopping bool `json:"stopping,omitempty"`
 	// ApplierBlocked means that the SQL thread waits for a lock, and has applied nothing since an earlier check.
 	ApplierBlocked bool `json:"applier_blocked,omitempty"`

@@ -309,8 +309,8 @@ func PrepareMysqldStop(stateDir string, log *slog.Logger) {
 }
 
 // disconnectClientsOrKill prepares the local mysqld for a shutdown, so that no client gets an OK for a commit that no
-// replica has. Normally it disconnects the clients, and records in store that it has done so. If commits are already
-// waiting for a replica, it kills mysqld instead. It does nothing unless a running mysqld on this node has the primary
+// replica has. It disconnects the clients, and records in store that it has done so. If commits are already waiting
+// for a replica, it does that by killing mysqld. It does nothing unless a running mysqld on this node has the primary
 // lease.
 func disconnectClientsOrKill(ctx context.Context, store fence.FileStore, log *slog.Logger) error {
 	lease, err := store.LoadLeaseConfig()
@@ -333,7 +333,10 @@ func disconnectClientsOrKill(ctx context.Context, store fence.FileStore, log *sl
 	})
 	if errors.Is(err, mysql.ErrCommitsWait) {
 		log.Warn("killing mysqld because commits are waiting for a replica; a shutdown would acknowledge them, or hang", "pid", lease.Process.PID)
-		return lease.Process.Kill()
+		if err := lease.Process.Kill(); err != nil {
+			return err
+		}
+		return store.MarkDrained(lease.Process) // the kill has disconnected the clients without an OK
 	}
 	return err
 }

@@ -191,3 +191,27 @@ func TestShutdownOfAllNodes(t *testing.T) {
 		})
 	}
 }
+
+func TestStoppedServiceIsNotReportedAsACrash(t *testing.T) {
+	inParallel(t)
+	for name, commitsWait := range map[string]bool{"busy": false, "commits wait": true} {
+		t.Run(name, func(t *testing.T) {
+			setup := Setup{Servers: 3, SemiSync: Strict, Failover: true, Config: []string{"policy.switchover_on_shutdown: false"}}
+			onBothEngines(t, setup, func(c *Cluster) {
+				db1, db2, db3 := c.firstThree()
+				if commitsWait {
+					db2.CutReplication(db1, 5*time.Second)
+					db3.CutReplication(db1, 5*time.Second)
+					c.Sleep(2 * time.Second)
+				}
+				db1.StopService(time.Minute)
+				next := c.AwaitNewPrimary(db1, 30*time.Second)
+				c.Sleep(2 * time.Second)
+
+				failover := next.LastFailover()
+				c.ExpectText(failover.CauseMessage, "was shut down")
+				c.Expect(failover.Lossless || !commitsWait, "the status says: %s", failover.DataLossMessage)
+			})
+		})
+	}
+}

@@ -271,7 +271,8 @@ func (p *failoverPlan) primaryWasShutDown() bool {
 	case p.shutdownReported(model.ShutdownDrained), p.shutdownReported(model.ShutdownUndrained):
 		return true
 	case p.oldPrimary != nil:
-		return p.oldPrimary.State(p.record.Node, "").Has(state.ShutDown)
+		// A shutdown can be over between two probes, and its service manager gone too. But it was announced.
+		return p.oldPrimary.Candidacy.Stopping || p.oldPrimary.State(p.record.Node, "").Has(state.ShutDown)
 	}
 	return p.countVoters(func(status *model.FailoverStatus) bool { return status.Liveness.SidecarStopped }) > 0
 }

@@ -386,6 +386,7 @@ func (r *Reconciler) FailoverStatus(ctx context.Context) (status model.FailoverS
 	defer cancel()
 
 	status.PeerState = r.opts.Self(ctx)
+	status.Candidacy.Stopping = r.plannedStop.pending() // also once mysqld is down
 	if status.Observation.Reachable {
 		if status.PrimarySettings, err = r.opts.Server.InheritedSettings(ctx); err != nil {
 			// Answer anyway: this node may be needed for the quorum.
