@@ -147,6 +147,7 @@ func Assess(before Memory, in Inputs, now time.Time) (State, Memory) {
 	}
 
 	in.ThreadHolders.markHeldThreads(s.Conditions)
+	in.markStrandedReceiver(s.Conditions)
 	for i, c := range s.Conditions {
 		if c.Since.IsZero() {
 			s.Conditions[i].Since = m.conditionSince(c, now)

@@ -49,6 +49,9 @@ func (c Condition) HintOn(node string) string {
 	if c.isHeldThread() {
 		return c.render(hintThreadHeld, argument, nil)
 	}
+	if c.isStoppedReceiver() && c.Node != "" {
+		return c.render(hintStrandedReceiver, argument, nil)
+	}
 	return c.render(c.ID.spec().hint, argument, nil)
 }
 

@@ -85,6 +85,35 @@ func (v View) outsideTopology(obs *Observation, maxAge time.Duration) Condition 
 	return c
 }
 
+// markStrandedReceiver names the primary in the conditions about a stopped I/O thread, if that thread would receive from
+// a former primary that has not rejoined. Such a source may have transactions that the primary lacks, so the hint must
+// not be to start the thread.
+func (in *Inputs) markStrandedReceiver(conditions []Condition) {
+	v, src := in.View, in.Current.Source()
+	if src == nil || v.Primary == nil || v.Primary.Node == v.Self || src.UUID == v.Primary.ServerUUID {
+		return
+	}
+	origin := src.UUID
+	if root, known := v.chainRoot(v.Nodes[v.Self]); known {
+		origin = root.ServerUUID
+	}
+	if origin == v.Primary.ServerUUID || !slices.Contains(in.Cluster.FormerPrimaries, origin) {
+		return
+	}
+
+	for i, c := range conditions {
+		if c.isStoppedReceiver() {
+			conditions[i].Node = v.Primary.Node
+		}
+	}
+}
+
+// isStoppedReceiver reports whether c says that the I/O thread is stopped without an error.
+func (c Condition) isStoppedReceiver() bool { return c.ID == ReceiverStopped || c.ID == ThreadsStopped }
+
+// hintStrandedReceiver replaces the advice to start the I/O thread; see [Inputs.markStrandedReceiver].
+const hintStrandedReceiver = hintRejoin + "; do not start the I/O thread, because it would receive from a former primary, which may have errant transactions"
+
 // chainRoot returns the top of n's replication chain, or false if the chain is circular or leaves the
 // cluster.
 func (v View) chainRoot(n NodeView) (NodeView, bool) {

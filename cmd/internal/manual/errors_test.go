@@ -72,6 +72,10 @@ func fixText(id state.ID) string {
 	if id.Is(state.ChecksumMismatch) {
 		c.CustomHint = "see [how differences are handled](scan.md#how-differences-are-handled)"
 	}
+	if id == state.ReceiverStopped || id == state.ThreadsStopped { // the primary is named only for a stranded replica
+		c.Node = ""
+		return c.HintOn("db2") + ", or `resilver rejoin` if its source is a former primary that has not rejoined"
+	}
 	fix := cmp.Or(c.HintOn("db2"), "–")
 
 	c.MariaDB = true

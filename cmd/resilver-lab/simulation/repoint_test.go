@@ -139,3 +139,23 @@ func TestReplicaThatCannotBeRepointedSaysSoAndTriesAgain(t *testing.T) {
 		c.Expect(db3.Source() == db2, "db3 was not repointed")
 	})
 }
+
+// Starting the thread would fetch the commits that the former primary left waiting.
+func TestStoppedReplicaOfAFormerPrimaryIsToldToRejoin(t *testing.T) {
+	onBothEngines(t, Setup{Servers: 3, SemiSync: Managed, Failover: true, Config: []string{"policy.errant: refuse"}}, func(c *Cluster) {
+		db1, db2, db3 := c.firstThree()
+		hint := func() string { return db3.Condition(state.ReceiverStopped).HintOn("db3") }
+		db3.StopThread(IOThread)
+		c.ExpectText(hint(), "START REPLICA")
+
+		db1.PowerCycle(40 * time.Second)
+		db2.AwaitWritable(30 * time.Second)
+		c.Sleep(5 * time.Second)
+		c.ExpectText(hint(), "run `resilver rejoin` on db3", "do not start")
+
+		db3.intent.forgetRuntimeSettings()
+		db3.MustRun("rejoin")
+		c.awaitReceiving(10*time.Second, db3)
+		c.SkipDataCheck()
+	})
+}
