@@ -23,6 +23,8 @@ func (s *clusterState) recordStart(lease *grant, req *model.LeaseRequest) {
 		Token:        lease.Token,
 		Started:      lease.Since,
 		Store:        req.Store,
+
+		StartedWithoutClone: req.Flashback || req.Repair,
 	}
 
 	var previous model.Record
@@ -85,6 +87,7 @@ func (s *clusterState) finishRecord(token uint64, rec model.Record) model.Record
 	rec.By = existing.By
 	rec.Cause = existing.Cause
 	rec.Provisioning = existing.Provisioning
+	rec.StartedWithoutClone = existing.StartedWithoutClone
 	if rec.Method == "" {
 		rec.Method = existing.Method
 	}

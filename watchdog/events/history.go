@@ -41,8 +41,12 @@ func failoverEvents(r model.Record) []model.Event {
 	if r.By != "" {
 		requestedBy = ", requested by " + r.By
 	}
+	downtime := r.Ended.Sub(r.Started.Time)
+	if r.OutageSeconds != nil { // commits may have stalled before the last sign of life
+		downtime = time.Duration(*r.OutageSeconds * float64(time.Second))
+	}
 	promoted := fmt.Sprintf("is the primary now: failover from %s%s; write downtime %s; %s",
-		r.Failover.From, requestedBy, state.FormatDuration(r.Ended.Sub(r.Started.Time)), r.Failover.DataLossMessage)
+		r.Failover.From, requestedBy, state.FormatDuration(downtime), r.Failover.DataLossMessage)
 	if r.Failover.SchemaWarning != "" {
 		promoted += "; " + r.Failover.SchemaWarning
 	}
@@ -70,8 +74,12 @@ func startEvent(r model.Record) model.Event {
 	switch {
 	case r.ClonesNothing():
 		text += fmt.Sprintf(": by %s, without a clone, token %d", r.Method, r.Token)
-	case r.Donor != "":
+	case r.StartedWithoutClone && r.Bytes == 0:
+		text += fmt.Sprintf(": without a clone, token %d", r.Token)
+	case r.Donor != "" && r.Method != "":
 		text += fmt.Sprintf(": from %s by %s, token %d", r.Donor, r.Method, r.Token)
+	case r.Donor != "":
+		text += fmt.Sprintf(": from %s, token %d", r.Donor, r.Token)
 	}
 
 	initiator := r.Trigger

@@ -119,3 +119,24 @@ func TestAbbreviateError(t *testing.T) {
 		}
 	}
 }
+
+func TestStartEventNamesNoCloneThatIsOnlyAFallback(t *testing.T) {
+	for want, r := range map[string]model.Record{
+		"without a clone":   {StartedWithoutClone: true, Method: "clone"},
+		"from db3 by clone": {StartedWithoutClone: true, Method: "clone", Bytes: 1 << 20},
+		"from db3":          {}, // a Raft leader of an older release has recorded it
+	} {
+		r.Trigger, r.Donor, r.Token = state.TriggerAuto, "db3", 52
+		if got := startEvent(r).Text; got != "rebuild started: "+want+", token 52 (auto)" {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
+
+func TestFailoverEventCountsAStallAsDowntime(t *testing.T) {
+	failover := &state.Failover{StalledAt: at(0), LastAliveAt: at(30), WritableAt: at(40), Lossless: true}
+	record := model.FailoverRecord(state.RoleChange{From: "db1", To: "db2", Failover: failover})
+	if got := failoverEvents(record)[1].Text; !strings.Contains(got, "write downtime 40s") {
+		t.Error(got)
+	}
+}

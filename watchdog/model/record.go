@@ -31,6 +31,9 @@ type Record struct {
 	Guards        []Guard     `json:"guards" api:"always,public"`
 	// Provisioning means that an empty server was made a replica, which is not a healing attempt.
 	Provisioning bool `json:"joins,omitempty"`
+	// StartedWithoutClone means that a flashback or row repair was tried first. Until that has taken effect, Donor and
+	// Method describe only the clone that would follow its failure.
+	StartedWithoutClone bool `json:"started_without_clone,omitempty" api:"-"`
 	// Expired means that the lease expired and its holder has not reported the outcome since.
 	Expired bool `json:"expired,omitempty" api:"-"`
 	// Backup is the directory or S3 URL that a backup was written to, or restored from.
