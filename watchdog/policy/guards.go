@@ -41,6 +41,16 @@ func (e *evaluator) unknown(id, reason string) *model.Guard {
 	return e.record(id, model.Unknown, "unknown", reason)
 }
 
+// inconclusive adds an unknown guard for a check that could not run. The usual hint is about what the check would have
+// found, so this one is about the error instead. Checks of a finished clone keep theirs, because resilver repeats them.
+func (e *evaluator) inconclusive(id, reason string) *model.Guard {
+	guard := e.unknown(id, reason)
+	if SpecOf(id).CheckedAt&atStart != 0 {
+		guard.Hint = e.in.operatorRequest().inconclusiveHint(id, e.node())
+	}
+	return guard
+}
+
 // record appends the result of the safety check id to e.results, and returns it. The expected value and the hint come
 // from the check's [GuardSpec].
 func (e *evaluator) record(id string, verdict model.Verdict, value, reason string) *model.Guard {
@@ -66,7 +76,7 @@ func (e *evaluator) record(id string, verdict model.Verdict, value, reason strin
 // one, and is otherwise inconclusive.
 func (e *evaluator) fromResult(id string, result CheckResult) *model.Guard {
 	if reason := result.UnknownReason(); reason != "" {
-		return e.unknown(id, reason)
+		return e.inconclusive(id, reason)
 	}
 	return e.require(id, result.Problem == "", textOrNone(result.Problem), result.Problem)
 }

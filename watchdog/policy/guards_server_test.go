@@ -49,7 +49,8 @@ func TestNoCloneForAServerThatCannotGoOffline(t *testing.T) {
 		cure    string
 	}{
 		"nothing":        {found: policy.OfflineBlockers{CheckResult: NoProblem}, verdict: model.Pass},
-		"not checked":    {verdict: model.Unknown, cure: "KILL"},
+		"not checked":    {verdict: model.Unknown, cure: "`resilver plan` on db2"},
+		"a timeout":      {found: policy.OfflineBlockers{CheckResult: policy.CheckResult{Err: "connect: timeout"}}, verdict: model.Unknown, cure: "fix that error"},
 		"known session":  {found: policy.OfflineBlockers{CheckResult: policy.CheckResultOf(held, nil), SessionIDs: []uint64{81, 90}}, verdict: model.Fail, cure: "`KILL 81`, `KILL 90` on db2"},
 		"one of several": {found: policy.OfflineBlockers{CheckResult: policy.CheckResultOf(held, nil)}, verdict: model.Fail, cure: "do not kill sessions by guessing"},
 		"drill":          {found: policy.OfflineBlockers{CheckResult: policy.CheckResultOf(held, nil)}, drill: true},

@@ -32,7 +32,7 @@ func (e *evaluator) checkServerID() {
 	facts := e.in.Facts
 	next := facts.NextServerID
 	if next.Source == "" {
-		e.unknown(id, CheckResult{Err: next.Err}.UnknownReason())
+		e.inconclusive(id, CheckResult{Err: next.Err}.UnknownReason())
 		return
 	}
 

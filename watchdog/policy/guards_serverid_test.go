@@ -29,8 +29,8 @@ func TestServerIDAtTheNextStart(t *testing.T) {
 		"taken now, and later": {"mariadb", 3, policy.NextServerID{ID: 3, Source: policy.ByOptionFiles}, "already used by db3", "`SET GLOBAL server_id=N`"},
 		"MySQL, shared so far": {"mysql", 3, policy.NextServerID{ID: 3, Source: policy.ByOptionFiles}, "", ""},
 		"none":                 {"mysql", 2, policy.NextServerID{Source: policy.ByOptionFiles}, "disables replication", "`server_id=2`"},
-		"not known":            {"mysql", 2, policy.NextServerID{Err: "no answer"}, "no answer", "option file"},
-		"not checked":          {"mysql", 2, policy.NextServerID{}, "not checked", "option file"},
+		"not known":            {"mysql", 2, policy.NextServerID{Err: "no answer"}, "no answer", "fix that error"},
+		"not checked":          {"mysql", 2, policy.NextServerID{}, "not checked", "fix that error"},
 	} {
 		for _, in := range []policy.Input{Broken(), rollbackInput()} {
 			f := in.Facts

@@ -35,7 +35,7 @@ func (e *evaluator) checkDiskSpace() {
 	const id = "disk-space"
 	facts := e.in.Facts
 	if facts.SpaceErr != "" {
-		e.unknown(id, facts.SpaceErr)
+		e.inconclusive(id, facts.SpaceErr)
 		return
 	}
 

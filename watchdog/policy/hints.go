@@ -24,12 +24,24 @@ func GuardHintForNode(id, node string) string { return RebuildRequest{}.GuardHin
 // GuardHint returns how to fix a guard that has refused this request on the named node. If the guard can be overridden,
 // the hint ends with this request's command line plus --override.
 func (r RebuildRequest) GuardHint(id, node string) string {
-	spec := SpecOf(id)
-	hint := withNode(replaceLinks(spec.Hint), node)
-	if spec.Overridable && !spec.SkippedIfManual {
-		hint += model.SkipHint(r.overriding(id).QuotedCommand(), node)
+	return withNode(replaceLinks(SpecOf(id).Hint), node) + r.skipHint(id, node)
+}
+
+// inconclusiveHint returns the advice for a safety check that could not run on the node.
+func (r RebuildRequest) inconclusiveHint(id, node string) string {
+	hint := retryHint(node)
+	if r.Kind != state.KindRebuild { // `resilver plan` would evaluate other checks
+		hint = "fix that error, then run `" + r.QuotedCommand() + "` on " + node
 	}
-	return hint
+	return hint + r.skipHint(id, node)
+}
+
+// skipHint returns the end of a hint that says how to override the safety check, or "" if that does not apply.
+func (r RebuildRequest) skipHint(id, node string) string {
+	if spec := SpecOf(id); !spec.Overridable || spec.SkippedIfManual {
+		return ""
+	}
+	return model.SkipHint(r.overriding(id).QuotedCommand(), node)
 }
 
 // overriding returns the request with one more guard overridden.
