@@ -44,7 +44,7 @@ func (mariaDB) listBlockers(ctx context.Context, ss *session) ([]Blocker, error)
 }
 
 // describeBackupLock describes the lock that a running backup holds on MariaDB, or returns "" if it finds none. It tries
-// two statements that such a lock would block. Neither changes anything or waits. The session must not be used
+// statements that such a lock would block. None changes anything or waits. The session must not be used
 // afterwards.
 func (ss *session) describeBackupLock(ctx context.Context) (string, error) {
 	if err := ss.disableLockWaitAndBinlog(ctx); err != nil {
@@ -52,20 +52,20 @@ func (ss *session) describeBackupLock(ctx context.Context) (string, error) {
 	}
 	defer ss.disconnect() // also ends the backup stage
 
-	probes := []struct{ statement, blockedBy string }{
-		// This matches no row, but FLUSH TABLES WITH READ LOCK still blocks it.
-		{"UPDATE mysql.event SET status = status WHERE FALSE", "the global read lock"},
-		// Only one backup can run at a time, and its first stage also requires that no DDL is running.
-		{"BACKUP STAGE START", "a backup (BACKUP STAGE), or LOCK TABLES … WRITE"},
+	// Other errors from the server say nothing about a lock, and are ignored.
+	switch blocked, err := ss.allWritesBlocked(ctx); {
+	case blocked:
+		return "the global read lock", nil
+	case err != nil && errno(err) == 0:
+		return "", err
 	}
-	for _, probe := range probes {
-		err := ss.exec(ctx, changeTimeout, "look for a backup", probe.statement)
-		if errno(err) == errnoLockWaitTimeout {
-			return probe.blockedBy, nil
-		}
-		if err != nil && errno(err) == 0 { // other errors from the server say nothing about a lock, and are ignored
-			return "", err
-		}
+
+	// Only one backup can run at a time, and its first stage also requires that no DDL is running.
+	switch err := ss.exec(ctx, changeTimeout, "look for a backup", "BACKUP STAGE START"); errno(err) {
+	case errnoLockWaitTimeout:
+		return "a backup (BACKUP STAGE), or LOCK TABLES … WRITE", nil
+	case 0:
+		return "", err
 	}
 	return "", nil
 }

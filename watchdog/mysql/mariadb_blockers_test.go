@@ -19,6 +19,7 @@ func TestMariaDBBlockers(t *testing.T) {
 		{[]string{"FLUSH TABLES WITH READ LOCK", "DO 1"}, "the global read lock"},
 		{[]string{"SELECT SLEEP(60) FROM t.a LIMIT 1"}, ""},
 		{[]string{"LOCK TABLES t.a READ", "DO 1"}, ""},
+		{[]string{"SELECT COUNT(*), SLEEP(60) FROM mysql.event"}, ""},
 	} {
 		t.Run(c.statements[0], func(t *testing.T) {
 			waitFor(t, "the previous case's session to end", func() bool {
@@ -32,6 +33,9 @@ func TestMariaDBBlockers(t *testing.T) {
 			}
 			if took := time.Since(began); c.want == "" && took > time.Second {
 				t.Errorf("looked for %s", took)
+			}
+			if lock, err := n.server.PromotionLock(t.Context()); err != nil || (lock.Kind != "") != (c.want == "the global read lock") {
+				t.Errorf("the lock that blocks a promotion is %+v, %v", lock, err)
 			}
 			t.Log(list)
 		})

@@ -231,23 +231,40 @@ func (ss *session) findInstanceLock(ctx context.Context) (model.Lock, error) {
 	return lock, rows.err()
 }
 
-// A reader of mysql.event can make one probe fail. A global read lock makes all of them fail.
+// Another probe can make one attempt fail. A global read lock makes all of them fail.
 const (
 	lockProbes     = 4
 	lockProbePause = 10 * time.Millisecond
 )
 
 // probeGlobalReadLock detects whether a session holds MariaDB's global read lock. MariaDB lists no locks by default, so
-// this runs an update that matches no row and does not wait for locks. It reports the lock only if every attempt is
-// blocked, and otherwise returns the zero Lock.
+// this tests whether writes are blocked. It reports the lock only if they are in every attempt, and otherwise returns
+// the zero Lock.
 func (ss *session) probeGlobalReadLock(ctx context.Context) (model.Lock, error) {
 	for range lockProbes {
-		err := ss.exec(ctx, ss.server.opts.Timeout, "look for the global read lock",
-			"SET STATEMENT lock_wait_timeout = 0 FOR UPDATE mysql.event SET status = status WHERE FALSE")
-		if errno(err) != errnoLockWaitTimeout {
+		if blocked, err := ss.allWritesBlocked(ctx); !blocked {
 			return model.Lock{}, err
 		}
 		time.Sleep(lockProbePause + rand.N(lockProbePause)) //nolint:gosec // jitter, so that two probes do not collide again
 	}
 	return model.Lock{Kind: model.GlobalReadLock}, nil
+}
+
+// writeProbes lock two system tables for writing, but match no row. The sidecar's account may update only the first.
+var writeProbes = []string{
+	"UPDATE mysql.event SET status = status WHERE FALSE",
+	"SELECT 1 FROM mysql.help_relation WHERE FALSE FOR UPDATE",
+}
+
+// allWritesBlocked reports whether a lock blocks writes throughout a MariaDB server. It does not wait for locks. One
+// blocked table proves nothing: system tables have table locks, so any reader blocks writes to them, and the schema
+// check reads mysql.event for as long as it runs.
+func (ss *session) allWritesBlocked(ctx context.Context) (bool, error) {
+	for _, probe := range writeProbes {
+		err := ss.exec(ctx, ss.server.opts.Timeout, "look for the global read lock", "SET STATEMENT lock_wait_timeout = 0 FOR "+probe)
+		if errno(err) != errnoLockWaitTimeout {
+			return false, err
+		}
+	}
+	return true, nil
 }

@@ -131,7 +131,7 @@ func (n *Node) hooks() mysqlsim.Hooks {
 
 // changesServer is false also for the statements with which the sidecar only looks for locks.
 func changesServer(s mysqlsim.Statement) bool {
-	return s.Changes && !strings.Contains(s.Text, "mysql.event") && s.Text != "XA RECOVER"
+	return s.Changes && !strings.Contains(s.Text, "mysql.event") && !strings.Contains(s.Text, "mysql.help_relation") && s.Text != "XA RECOVER"
 }
 
 func (n *Node) traceStatement(s mysqlsim.Statement, err error) {

@@ -33,6 +33,9 @@ func changesState(text string) bool {
 }
 
 func (ss *session) execute(text string) (reply, error) {
+	if ss.server.engine == MariaDB && strings.Contains(text, "FROM mysql.help_relation WHERE FALSE FOR UPDATE") && firstWord(text) == "SELECT" {
+		return reply{}, ss.write(func() error { return nil }) // it needs the same locks as a write
+	}
 	if word := firstWord(text); word == "SELECT" || word == "WITH" {
 		result, err := sqleval.Select(text, ss)
 		return reply{Result: result}, err
