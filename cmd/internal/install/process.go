@@ -4,8 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/prometheus/procfs"
@@ -48,37 +50,42 @@ func FindProcess(ctx context.Context, socket string) (*Process, error) {
 // findProcess returns the mysqld that listens on socket. If socket is empty, it returns the host's only mysqld that no
 // ordinary user can control, or errNoServer if there is none.
 func findProcess(ctx context.Context, socket string) (Process, error) {
-	servers, err := listServerProcesses()
+	servers, unreadable, err := listServerProcesses(procfs.DefaultMountPoint)
 	if err != nil {
 		return Process{}, err
 	}
 
+	var rejections error
 	if socket != "" {
 		servers = slices.DeleteFunc(servers, func(p Process) bool { return p.Socket != socket })
-		return selectOnlyProcess(servers, socket)
+	} else {
+		servers, rejections = filterTrusted(ctx, servers)
+	}
+	if len(servers) == 0 && unreadable != nil {
+		return Process{}, errors.Join(unreadable, rejections)
 	}
 
-	trusted, rejections := filterTrusted(ctx, servers)
-	p, err := selectOnlyProcess(trusted, "")
+	p, err := selectOnlyProcess(servers, socket)
 	if errors.Is(err, errNoServer) {
 		err = errors.Join(err, rejections)
 	}
 	return p, err
 }
 
-// listServerProcesses returns the mysqld processes on this host that listen on a Unix socket.
-func listServerProcesses() ([]Process, error) {
-	procFS, err := procfs.NewDefaultFS()
+// listServerProcesses returns the mysqld processes on this host that listen on a Unix socket. unreadable names those
+// whose sockets cannot be determined. procRoot is the mount point of procfs.
+func listServerProcesses(procRoot string) (servers []Process, unreadable, err error) {
+	procFS, err := procfs.NewFS(procRoot)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	procs, err := procFS.AllProcs()
 	if err != nil {
-		return nil, fmt.Errorf("look for mysqld: %w", err)
+		return nil, nil, fmt.Errorf("look for mysqld: %w", err)
 	}
 	sockets, err := procFS.NetUNIX()
 	if err != nil {
-		return nil, fmt.Errorf("look for mysqld's socket: %w", err)
+		return nil, nil, fmt.Errorf("look for mysqld's socket: %w", err)
 	}
 
 	listeningPaths := map[string]string{}
@@ -88,13 +95,16 @@ func listServerProcesses() ([]Process, error) {
 		}
 	}
 
-	var servers []Process
 	for _, proc := range procs {
-		if p, isServer := inspectProcess(proc, listeningPaths); isServer {
+		p, err := inspectProcess(proc, filepath.Join(procRoot, strconv.Itoa(proc.PID)), listeningPaths)
+		if err != nil {
+			unreadable = errors.Join(unreadable, fmt.Errorf("mysqld is running as process %d, but its socket cannot be determined: %w. "+
+				"Run this command as root, with the capability CAP_SYS_PTRACE (in a container: `--cap-add SYS_PTRACE`)", proc.PID, err))
+		} else if p.Socket != "" {
 			servers = append(servers, p)
 		}
 	}
-	return servers, nil
+	return servers, unreadable, nil
 }
 
 var errNoServer = errors.New("no mysqld is running on this host: start it first with `systemctl start mysql` (or mariadb). If none is installed, run `sudo apt-get install mariadb-server mariadb-backup`, or install MySQL")
@@ -117,30 +127,31 @@ func selectOnlyProcess(found []Process, socket string) (Process, error) {
 	return Process{}, errNoServer
 }
 
-// inspectProcess reads the command line, unit, user and socket of a process. isServer is true only for a mysqld that
-// serves clients on a Unix socket. It is false for a temporary mysqld that resilver runs for a clone. listeningPaths
-// maps the target of a file descriptor, such as socket:[123], to the path of that listening socket.
-func inspectProcess(proc procfs.Proc, listeningPaths map[string]string) (p Process, isServer bool) {
+// inspectProcess reads the command line, unit, user and socket of a process. The socket is set only for a mysqld that
+// serves clients on a Unix socket, and not for a temporary mysqld that resilver runs for a clone. An error means that the
+// open files of a mysqld cannot be read. dir is the directory of the process in procfs. listeningPaths maps the target of
+// a file descriptor, such as socket:[123], to the path of that listening socket.
+func inspectProcess(proc procfs.Proc, dir string, listeningPaths map[string]string) (Process, error) {
 	const maxPrefixWords = 4 // the binary, and at most a dynamic loader with its options
 
 	args, err := proc.CmdLine()
 	if err != nil || len(args) == 0 {
-		return Process{}, false
+		return Process{}, nil //nolint:nilerr // it has exited, or is a kernel thread
 	}
 	program, err := service.SplitCommandLine(args)
 	if err != nil || len(program.Prefix) > maxPrefixWords {
-		return Process{}, false
+		return Process{}, nil //nolint:nilerr // it is not mysqld
 	}
-	openFiles, err := proc.FileDescriptorTargets()
+	openFiles, err := openFilesIn(dir)
 	if err != nil {
-		return Process{}, false
+		return Process{}, unlessGone(err)
 	}
 	var procDir unix.Stat_t // it belongs to the user that runs the process
-	if err := unix.Stat(fmt.Sprintf("/proc/%d", proc.PID), &procDir); err != nil {
-		return Process{}, false
+	if err := unix.Stat(dir, &procDir); err != nil {
+		return Process{}, unlessGone(err)
 	}
 
-	p = Process{
+	p := Process{
 		PID:     proc.PID,
 		Program: program,
 		Unit:    systemUnitOf(proc),
@@ -155,7 +166,32 @@ func inspectProcess(proc procfs.Proc, listeningPaths map[string]string) (p Proce
 			p.Socket = path
 		}
 	}
-	return p, p.Socket != ""
+	return p, nil
+}
+
+// openFilesIn returns the targets of the file descriptors of the process with this directory in procfs. Package procfs
+// would hide that they cannot be read, as happens to root without CAP_SYS_PTRACE.
+func openFilesIn(dir string) (targets []string, err error) {
+	entries, err := os.ReadDir(filepath.Join(dir, "fd"))
+	if err != nil {
+		return nil, err
+	}
+	for _, entry := range entries {
+		target, err := os.Readlink(filepath.Join(dir, "fd", entry.Name()))
+		if unlessGone(err) != nil {
+			return nil, err
+		}
+		targets = append(targets, target)
+	}
+	return targets, nil
+}
+
+// unlessGone returns err, or nil if it only says that a process has exited or has closed a file.
+func unlessGone(err error) error {
+	if errors.Is(err, os.ErrNotExist) || errors.Is(err, unix.ESRCH) {
+		return nil
+	}
+	return err
 }
 
 // systemUnitOf returns the systemd service that the process belongs to, or "" if it has none. Users' services do not count.
