@@ -84,6 +84,11 @@ func TestHTTPPortStaysOpenAcrossReload(t *testing.T) {
 		t.Errorf("%v, %v", conn, err)
 	}
 	_ = errors.Join(conn.Close(), second.Close())
+	ofSystemd, err := m.listener.(*net.TCPListener).File() // systemd has yet to close its copy
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() { _ = ofSystemd.Close() }()
 	m.closeIfAddressChanged("")
 	if _, err := net.Dial("tcp", first.Addr().String()); err == nil {
 		t.Error("the port of another configuration is still open")

@@ -71,12 +71,28 @@ func (n *sdNotifier) listen(address string) (net.Listener, error) {
 // closeIfAddressChanged closes the HTTP listener if it was opened for a different address, and removes it from
 // systemd's file descriptor store. This frees the old port after the configuration key http.listen has changed.
 func (n *sdNotifier) closeIfAddressChanged(address string) {
-	if n.listener == nil || n.address == address {
-		return
+	switch {
+	case n.listener == nil && address == "": // listen will not be called, but an earlier process may have stored a socket
+		n.restore(activation.FilesWithNames(), address)
+	case n.listener != nil && n.address != address:
+		n.discard(fdStoreName(n.address), n.listener)
+		n.listener = nil
 	}
-	_ = n.listener.Close()
-	n.listener = nil
-	n.notify("FDSTOREREMOVE=1\nFDNAME=" + fdStoreName(n.address))
+}
+
+// discard closes a listener, which may be nil, and removes it from systemd's file descriptor store. systemd closes its
+// copy only some time later. So the socket is shut down first, which frees the port at once.
+func (n *sdNotifier) discard(name string, listener net.Listener) {
+	if tcp, ok := listener.(*net.TCPListener); ok {
+		if rawConn, err := tcp.SyscallConn(); err == nil {
+			// If this fails, listening on the same port reports it.
+			_ = rawConn.Control(func(fd uintptr) { _ = unix.Shutdown(int(fd), unix.SHUT_RDWR) })
+		}
+	}
+	if listener != nil {
+		_ = listener.Close()
+	}
+	n.notify("FDSTOREREMOVE=1\nFDNAME=" + name)
 }
 
 // close closes this process's copy of the listener. systemd keeps the socket open for the next process.
@@ -104,31 +120,35 @@ func duplicateListener(listener net.Listener) (net.Listener, error) {
 // fdStoreName returns the name of the listener in systemd's file descriptor store, which does not allow colons.
 func fdStoreName(address string) string { return "http-" + strings.ReplaceAll(address, ":", "_") }
 
-// restoreOrListen returns a TCP listener for address. The parameter stored holds the sockets that an earlier process
-// has left in systemd's file descriptor store. If one of them is for address, it is reused. Otherwise a new listener is
-// opened and added to the store. Any other socket that the search comes across is from an earlier configuration, and is
-// removed from the store.
-func (n *sdNotifier) restoreOrListen(stored map[string][]*os.File, address string) (net.Listener, error) {
-	name := fdStoreName(address)
-	for storedName, files := range stored {
+// restore returns the listener for address, if it is among the sockets that an earlier process has left in systemd's file
+// descriptor store, and otherwise nil. Any other socket is from an earlier configuration, and is discarded.
+func (n *sdNotifier) restore(stored map[string][]*os.File, address string) (restored net.Listener) {
+	for name, files := range stored {
 		for _, file := range files {
 			listener, err := net.FileListener(file)
 			_ = file.Close() // the listener has its own descriptor
-			if err == nil {
-				if storedName == name {
-					return listener, nil
-				}
-				_ = listener.Close()
+			if err == nil && name == fdStoreName(address) {
+				restored = listener
+			} else {
+				n.discard(name, listener)
 			}
-			n.notify("FDSTOREREMOVE=1\nFDNAME=" + storedName)
 		}
+	}
+	return restored
+}
+
+// restoreOrListen returns a TCP listener for address. It reuses one of the stored sockets if it can. Otherwise it opens a
+// new listener, and adds that to systemd's file descriptor store.
+func (n *sdNotifier) restoreOrListen(stored map[string][]*os.File, address string) (net.Listener, error) {
+	if listener := n.restore(stored, address); listener != nil {
+		return listener, nil
 	}
 
 	listener, err := (&net.ListenConfig{}).Listen(context.Background(), "tcp", address)
 	if err != nil {
 		return nil, err
 	}
-	if err := storeListener(name, listener); err != nil {
+	if err := storeListener(fdStoreName(address), listener); err != nil {
 		n.logger.Debug("cannot store the listening socket in the service manager", "error", err)
 	}
 	return listener, nil

@@ -119,12 +119,17 @@ func TestStoredSocketForOtherAddressIsClosed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	ofSystemd, err := old.(*net.TCPListener).File() // systemd has yet to close its copy
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer ofSystemd.Close() //nolint:errcheck // of the test
 	address := old.Addr().String()
 	before.close()
 	if err := old.Close(); err != nil {
 		t.Fatal(err)
 	}
-	// Listening on the same address only succeeds if the stored socket has been closed.
+	// Listening on the same address only succeeds if the stored socket has been shut down.
 	again, err := (&sdNotifier{logger: slog.New(slog.DiscardHandler)}).restoreOrListen(map[string][]*os.File{"http-elsewhere": {file}}, address)
 	if err != nil {
 		t.Fatal(err)
