@@ -17,7 +17,7 @@ import (
 )
 
 // everyPath lists routes of the peer API, and one path that has no route.
-var everyPath = []string{statePath, "/v1/objects", schemaPath, peerCheckPath, tunnelPath, backupPath, leasePath, "/v1/gtid-subtract", "/v1/gtid-beyond", "/v1/checksums", "/v1/account", secretsPath, "/v1/login", "/"}
+var everyPath = []string{statePath, "/v1/objects", schemaPath, peerCheckPath, tunnelPath, backupPath, leasePath, "/v1/checksums", "/v1/account", secretsPath, "/v1/login", "/"}
 
 // A non-member with a certificate may only ask to join and ask for the primary. A removed node may not even do that,
 // including on connections that are already open.

@@ -274,7 +274,7 @@ func (id *identity) serverConfig() *tls.Config {
 	pair, roots := id.current()
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
-		NextProtos:             []string{protoRaft, protoLegacyRaft, protoPeer},
+		NextProtos:             []string{protoRaft, protoPeer},
 		Certificates:           []tls.Certificate{*pair},
 		ClientAuth:             tls.RequireAndVerifyClientCert,
 		ClientCAs:              roots,
@@ -292,19 +292,14 @@ func (id *identity) serverConfig() *tls.Config {
 // empty. A server is identified by its node name rather than its host name. So the standard verification is turned off,
 // and VerifyConnection checks the chain instead.
 func (id *identity) clientConfig(proto, node string) *tls.Config {
-	offered := []string{proto}
-	if proto == protoRaft {
-		offered = append(offered, protoLegacyRaft)
-	}
-
 	pair, roots := id.current()
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
-		NextProtos:         offered,
+		NextProtos:         []string{proto},
 		Certificates:       []tls.Certificate{*pair},
 		InsecureSkipVerify: true, //nolint:gosec // VerifyConnection verifies chain, cluster and node
 		VerifyConnection: func(cs tls.ConnectionState) error {
-			if !slices.Contains(offered, cs.NegotiatedProtocol) {
+			if cs.NegotiatedProtocol != proto {
 				return errNoProtocol
 			}
 			if _, err := verifyChain(cs.PeerCertificates, roots, x509.ExtKeyUsageServerAuth); err != nil {

@@ -206,41 +206,6 @@ func TestRequestsReachTheirHandlers(t *testing.T) {
 	}
 }
 
-// The requests and responses have the form of release d50a8769, which needs them to rebuild a dead server.
-func TestGTIDRequestsOfThePreviousRelease(t *testing.T) {
-	const (
-		uuid     = "11111111-1111-1111-1111-111111111111"
-		subtract = "/v1/gtid-subtract"
-		beyond   = "/v1/gtid-beyond"
-		refused  = ""
-	)
-	c := newCluster(t, "orders")
-	client := c.openPort("db1").Client()
-	setHandlers(t, c.openPort("db2"), refusingHandlers())
-
-	for name, tc := range map[string]struct{ path, request, response string }{
-		"difference":  {subtract, `{"a":"UUID:1-9:t:1","b":"UUID:3-4"}`, `{"result":"UUID:1-2:5-9:t:1"}`},
-		"union":       {subtract, `{"a":"UUID:1-3,UUID:4"}`, `{"result":"UUID:1-4"}`},
-		"empty":       {subtract, `{}`, `{"result":""}`},
-		"long":        {subtract, `{"a":"` + strings.Repeat("UUID:1,", 30000) + `UUID:2"}`, `{"result":"UUID:1-2"}`},
-		"truncated":   {subtract, `{"a":"UUID","b":"UUID:1"}`, refused},
-		"two engines": {beyond, `{"set":"0-1-5","executed":"UUID:1"}`, refused},
-		"errant": {
-			beyond,
-			`{"set":"0-1-50,0-3-8,7-4-1","server_id":3,"executed":"0-2-80,0-4-100","replicated":"0-2-80","primary_id":4}`,
-			`{"result":"0-3-8"}`,
-		},
-	} {
-		request := strings.ReplaceAll(tc.request, "UUID", uuid)
-		body, err := client.do(testContext(t), client.byNode, http.MethodPost, "db2", tc.path, []byte(request))
-
-		got := strings.ReplaceAll(strings.TrimSpace(string(body)), uuid, "UUID")
-		if got != tc.response || (err != nil) != (tc.response == refused) {
-			t.Errorf("%s: %s, %v", name, got, err)
-		}
-	}
-}
-
 // The client can test for a handler's error with errors.Is.
 func TestErrorsKeepTheirMeaning(t *testing.T) {
 	c := newCluster(t, "orders")

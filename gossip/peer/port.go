@@ -18,9 +18,8 @@ import (
 
 // The ALPN names of the protocols on the port.
 const (
-	protoRaft       = "resilver-raft/2"
-	protoLegacyRaft = "resilver-raft/1" // Raft of earlier releases, which replicate commands instead of a document
-	protoPeer       = "resilver-peer/1"
+	protoRaft = "resilver-raft/2"
+	protoPeer = "resilver-peer/1"
 )
 
 const (
@@ -269,7 +268,7 @@ func (p *Port) handleConn(raw *connlimit.Conn, log *slog.Logger) {
 
 	delivered := false
 	switch protocol {
-	case protoRaft, protoLegacyRaft:
+	case protoRaft:
 		delivered = p.raft.deliver(ctx, newRaftConn(conn, p))
 	case protoPeer:
 		delivered = p.api.listener.deliver(ctx, &apiConn{Conn: conn, caller: caller})

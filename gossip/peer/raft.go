@@ -41,22 +41,12 @@ type raftConn struct {
 	*tls.Conn
 	acceptedBy *Port // nil if this node has dialled
 	remote     certHolder
-	legacy     bool // the remote node speaks protoLegacyRaft
 }
 
 // newRaftConn wraps a connection after its handshake. acceptedBy is nil for an outbound connection.
 func newRaftConn(conn *tls.Conn, acceptedBy *Port) *raftConn {
-	return &raftConn{
-		Conn:       conn,
-		acceptedBy: acceptedBy,
-		remote:     underlyingConn(conn).remote,
-		legacy:     conn.ConnectionState().NegotiatedProtocol == protoLegacyRaft,
-	}
+	return &raftConn{Conn: conn, acceptedBy: acceptedBy, remote: underlyingConn(conn).remote}
 }
-
-// LegacyPeer returns the remote node's name, and whether it runs an earlier release that supports only the legacy
-// format of the Raft log. Package consensus finds this method by a type assertion.
-func (c *raftConn) LegacyPeer() (node string, isEarlierRelease bool) { return c.remote.node, c.legacy }
 
 // Read reads from the connection. On an accepted connection, it fails once the remote node's certificate is revoked.
 func (c *raftConn) Read(buf []byte) (int, error) {

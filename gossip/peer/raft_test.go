@@ -2,13 +2,10 @@ package peer
 
 import (
 	"bytes"
-	"crypto/tls"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"os"
-	"slices"
 	"testing"
 	"time"
 
@@ -59,42 +56,12 @@ func TestRaftLayerCarriesDataUntilClosed(t *testing.T) {
 	}
 }
 
-// The legacy protocol works in both directions, and the connection reports whether the remote node uses it.
-func TestRaftConnectsToLegacyRelease(t *testing.T) {
+// A release up to 0.3 cannot read the log, and yet could be elected.
+func TestRaftRefusesLegacyRelease(t *testing.T) {
 	c := newCluster(t, "orders")
 	a, b := c.openPort("db1"), c.openPort("db2")
-	says := func(conn net.Conn, err error) string {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer conn.Close()
-		return fmt.Sprint(conn.(*raftConn).LegacyPeer())
-	}
-	got := []string{says(a.Raft().Dial(raft.ServerAddress(b.Address()), 5*time.Second)), says(b.Raft().Accept())}
-
-	from, err := a.dial(t.Context(), protoLegacyRaft, b.Address(), "db2")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer from.Close()
-	got = append(got, says(b.Raft().Accept()))
-
-	earlier := b.identity.serverConfig()
-	earlier.NextProtos = []string{protoLegacyRaft, protoPeer}
-	l, err := tls.Listen("tcp", "127.0.0.1:0", earlier)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	go func() {
-		if conn, err := l.Accept(); err == nil {
-			_, _ = io.Copy(io.Discard, conn)
-			_ = conn.Close()
-		}
-	}()
-	got = append(got, says(a.Raft().Dial(raft.ServerAddress(l.Addr().String()), 5*time.Second)))
-	if want := []string{"db2false", "db1false", "db1true", "db2true"}; !slices.Equal(got, want) {
-		t.Errorf("%v, want %v", got, want)
+	if conn, err := a.dial(t.Context(), "resilver-raft/1", b.Address(), "db2"); err == nil {
+		_ = conn.Close()
+		t.Error("a legacy release has connected")
 	}
 }

@@ -8,9 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
-	"resilver/watchdog/state"
 )
 
 // The paths of the peer API. They are part of the wire format, so some differ from the Go names.
@@ -173,19 +171,6 @@ var routes = map[string]rpcHandler{
 	"GET " + positionPath: func(ctx context.Context, h *Handlers, _ *http.Request) (any, error) {
 		return h.Restarter.Position(ctx)
 	},
-
-	// Only older releases ask for GTID arithmetic, for example when they rebuild a dead server.
-	"POST /v1/gtid-subtract": withJSONRequest(
-		func(_ context.Context, _ *Handlers, _ string, req gtidSubtractRequest) (any, error) {
-			result, err := gtidset.Subtract(req.A, req.B)
-			return gtidResponse{&result}, err
-		}),
-	"POST /v1/gtid-beyond": withJSONRequest(
-		func(_ context.Context, _ *Handlers, _ string, req errantGTIDsRequest) (any, error) {
-			primary := state.Observation{Executed: req.Executed, Replicated: req.Replicated, ServerID: req.PrimaryID}
-			result, err := state.ErrantGTIDs(req.Set, req.ServerID, primary)
-			return gtidResponse{&result}, err
-		}),
 }
 
 // withJSONRequest returns a handler that decodes the request body from JSON, and passes it to handle.
@@ -276,24 +261,4 @@ func (r schemaResponse) toSnapshot() model.SchemaSnapshot {
 		snapshot.Hashes[entry.SchemaObject] = entry.Hash
 	}
 	return snapshot
-}
-
-// gtidSubtractRequest asks for the GTID set A without the GTIDs in B.
-type gtidSubtractRequest struct {
-	A string `json:"a,omitempty"`
-	B string `json:"b,omitempty"`
-}
-
-// errantGTIDsRequest asks which GTIDs in Set the primary lacks.
-type errantGTIDsRequest struct {
-	Set        string `json:"set,omitempty"`
-	ServerID   uint32 `json:"server_id,omitempty"`
-	Executed   string `json:"executed,omitempty"`   // of the primary
-	Replicated string `json:"replicated,omitempty"` // of the primary
-	PrimaryID  uint32 `json:"primary_id,omitempty"` // the primary's server_id
-}
-
-// gtidResponse is the response to a gtidSubtractRequest or an errantGTIDsRequest.
-type gtidResponse struct {
-	Result *string `json:"result"`
 }
