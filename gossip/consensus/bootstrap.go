@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"resilver/config/quote"
+	"resilver/watchdog/state"
 )
 
 const (
@@ -50,10 +51,9 @@ func (n *Node) runJoinLoop(ctx context.Context, inst *raftInstance) {
 			// the gossip encryption key, so to a removed node the others appear to be down. It is therefore usually
 			// enough to ask the members that appear to be down. Unencrypted gossip has no key and still shows them as
 			// alive, so occasionally all members are asked.
-			surveyAll := time.Now().After(nextFullSurvey) || !n.migrated.Load()
-			replies := n.surveyMembers(ctx, inst, !surveyAll)
+			surveyAll := time.Now().After(nextFullSurvey)
+			n.surveyMembers(ctx, inst, !surveyAll)
 			if surveyAll {
-				n.outdated.recordMigrationBlockers(replies)
 				nextFullSurvey = time.Now().Add(recordSyncInterval)
 			}
 			continue
@@ -282,7 +282,7 @@ func checkBootstrapMember(name string, status *nodeStatus, cluster string) error
 		return fmt.Errorf("%s belongs to cluster %s", name, status.Cluster)
 	case nameOf(raft.ServerID(status.RaftID)) != name:
 		return fmt.Errorf("%s identifies itself as %s", name, status.RaftID)
-	case status.ProtocolVersion < protocolLastLegacy: // such a release does not report ResolvedJoin
+	case status.ProtocolVersion < state.PreviousProtocol:
 		return fmt.Errorf("the sidecar on %s runs an older release: upgrade it first", name)
 	case len(status.ResolvedJoin) == 0:
 		return fmt.Errorf("%s cannot reach every node in its cluster.join yet: %v", name, status.Join)

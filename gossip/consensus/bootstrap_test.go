@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 )
 
 // wantNoCluster waits for half a minute, and fails the test if any node has joined a Raft cluster by then.
@@ -80,12 +81,12 @@ func TestDifferingJoinListsFormOneCluster(t *testing.T) {
 	}
 }
 
-func TestBootstrapAcceptsOnlyTheLastLegacyRelease(t *testing.T) {
+func TestBootstrapAcceptsOnlyThePreviousRelease(t *testing.T) {
 	withUnstartedCluster(t, threeNodes(), func(_ *testing.T, tc *testCluster) {
-		tc.setProtocol(protocolLegacy2, "db3")
+		tc.setProtocol(state.OutdatedProtocol, "db3")
 		tc.startAll()
 		tc.wantNoCluster()
-		tc.restartWithProtocol("db3", protocolLastLegacy)
+		tc.restartWithProtocol("db3", state.PreviousProtocol)
 		tc.leader()
 	})
 }

@@ -174,9 +174,6 @@ func (m *stateMachine) needsTick(wallClock func() time.Time) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 
-	if m.doc.Index == 0 {
-		return false // the legacy log format has no tick command
-	}
 	if m.clockStep(wallClock()) != 0 {
 		return true
 	}

@@ -21,8 +21,8 @@ type skewedCluster struct {
 	offsets map[string]*atomic.Int64
 }
 
-// withSkewedCluster runs a test with a skewedCluster of three nodes with the given protocol version.
-func withSkewedCluster(t *testing.T, protocolVersion int, do func(t *testing.T, tc skewedCluster)) {
+// withSkewedCluster runs a test with a skewedCluster of three nodes.
+func withSkewedCluster(t *testing.T, do func(t *testing.T, tc skewedCluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		tc := skewedCluster{newTestCluster(t, 1, threeNodes()...), map[string]*atomic.Int64{}}
@@ -30,11 +30,11 @@ func withSkewedCluster(t *testing.T, protocolVersion int, do func(t *testing.T, 
 		for _, name := range threeNodes() {
 			tc.offsets[name] = new(atomic.Int64)
 			tc.hosts[name].tune = func(o *Options) {
-				o.protocolVersion, o.TTL, o.wallClock = protocolVersion, 2*time.Minute, func() time.Time { return tc.now(name) }
+				o.TTL, o.wallClock = 2*time.Minute, func() time.Time { return tc.now(name) }
 			}
 		}
 		tc.startAll()
-		tc.waitUntil("the rules are amended", func() bool { return !tc.stateMachineOf(tc.leader()).lacksOperation(opSetPrimary) })
+		tc.leader()
 		time.Sleep(5 * time.Second)
 		do(t, tc)
 	})
@@ -120,7 +120,7 @@ func forEachClockFault(t *testing.T, do func(t *testing.T, tc skewedCluster, dur
 		for _, who := range []string{"leader", "follower", "all"} {
 			for _, stays := range []bool{false, true} {
 				t.Run(fmt.Sprintf("%s %s stays=%t", who, off, stays), func(t *testing.T) {
-					withSkewedCluster(t, protocolDocument, func(t *testing.T, tc skewedCluster) {
+					withSkewedCluster(t, func(t *testing.T, tc skewedCluster) {
 						names := map[string][]string{"leader": {tc.leader()}, "follower": {tc.otherNode(tc.leader())}, "all": threeNodes()}[who]
 						do(t, tc, func(meanwhile func()) {
 							tc.setOffset(off, names...)
@@ -195,7 +195,7 @@ func TestPausesKeepTheirDurationWithAWrongClock(t *testing.T) {
 // The time that a pause has already lasted is not forgotten, and a machine that boots with a wrong clock does not end
 // the pause.
 func TestPauseSurvivesWrongClocksAcrossLeadersAndRestarts(t *testing.T) {
-	withSkewedCluster(t, protocolDocument, func(t *testing.T, tc skewedCluster) {
+	withSkewedCluster(t, func(t *testing.T, tc skewedCluster) {
 		tc.setOffset(day, "db1")
 		tc.setOffset(-day, "db2")
 		tc.pause("db3", "", "racks", 10*time.Minute)
@@ -224,7 +224,7 @@ func TestPauseSurvivesWrongClocksAcrossLeadersAndRestarts(t *testing.T) {
 func TestOutageCountsAsElapsedTime(t *testing.T) {
 	for name, all := range map[string]bool{"all": true, "a majority": false} {
 		t.Run(name, func(t *testing.T) {
-			withSkewedCluster(t, protocolDocument, func(t *testing.T, tc skewedCluster) {
+			withSkewedCluster(t, func(t *testing.T, tc skewedCluster) {
 				cools := model.Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: 5 * time.Minute}
 				tc.wantHeal("db1", cools, "")
 				tc.pause("db1", "", "short", 5*time.Minute)
@@ -267,7 +267,7 @@ func TestMeasuredClusterTimeOverridesWallClocks(t *testing.T) {
 // Both operators are root, and neither ends or shortens the other's pause. Resume ends all pauses of the cluster, or
 // all pauses of one node.
 func TestPausesOfTwoOperatorsAreIndependent(t *testing.T) {
-	withSkewedCluster(t, protocolDocument, func(t *testing.T, tc skewedCluster) {
+	withSkewedCluster(t, func(t *testing.T, tc skewedCluster) {
 		tc.pause("db1", "", "racks", time.Hour)
 		tc.pause("db2", "", "backup", time.Minute)
 		tc.pause("db1", "db3", "disk", 0)
@@ -289,43 +289,5 @@ func TestPausesOfTwoOperatorsAreIndependent(t *testing.T) {
 		tc.wantPauses("disk")
 		tc.wantHeal("db1", generousBudget, "")
 		tc.wantHeal("db3", generousBudget, "paused")
-	})
-}
-
-// The legacy format allows only one pause per node, so that pause must stand for both.
-func TestLegacyPausesOfTwoOperatorsAreMerged(t *testing.T) {
-	withSkewedCluster(t, protocolLastLegacy, func(_ *testing.T, tc skewedCluster) {
-		tc.pause("db1", "", "racks", time.Hour)
-		tc.wantPauses("racks 60")
-		for range 2 {
-			tc.pause("db2", "", "backup", time.Minute)
-			tc.wantPauses("backup; and by root: racks 60")
-		}
-	})
-}
-
-// Before the migration, a clock that was once ahead prolongs cooldowns, as it did in legacy releases. After the
-// migration it no longer does.
-func TestMigrationResetsAClockThatWasAhead(t *testing.T) {
-	withSkewedCluster(t, protocolLastLegacy, func(_ *testing.T, tc skewedCluster) {
-		cools := model.Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: 2 * time.Minute}
-		tc.setOffset(day, tc.leader())
-		tc.wantHeal("db1", cools, "")
-		tc.setOffset(0, threeNodes()...)
-		tc.pause("db1", "db2", "disk", time.Hour)
-		time.Sleep(3 * time.Minute)
-		tc.wantHeal("db1", cools, "cooldown")
-		tc.stopAll()
-		for _, s := range tc.hosts {
-			old := s.tune
-			s.tune = func(o *Options) { old(o); o.protocolVersion = protocolDocument }
-		}
-		tc.startAll()
-		tc.waitForMigration()
-		tc.wantHeal("db1", cools, "cooldown")
-		time.Sleep(2*time.Minute + 5*time.Second)
-		tc.wantHeal("db1", cools, "")
-		tc.wantHeal("db1", model.Budget{NodePerDay: 2, ClusterPerHour: 100}, "budget-node")
-		tc.wantHeal("db2", generousBudget, "paused")
 	})
 }

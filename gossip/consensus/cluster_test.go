@@ -152,10 +152,6 @@ func (tc *testCluster) options(name string) Options {
 	if host.tune != nil {
 		host.tune(&opts)
 	}
-
-	tc.net.mu.Lock()
-	defer tc.net.mu.Unlock()
-	tc.net.legacyNodes[name] = opts.protocolVersion != 0 && opts.protocolVersion < protocolDocument
 	return opts
 }
 
@@ -390,7 +386,7 @@ func (tc *testCluster) restart(name string, protocolVersion int, downtime time.D
 }
 
 // setProtocol makes the named nodes report the given protocol version from their next start. They still run the current
-// code, but a legacy version keeps the cluster from migrating.
+// code.
 func (tc *testCluster) setProtocol(protocolVersion int, names ...string) {
 	for _, name := range names {
 		tc.hosts[name].protocolVersion = protocolVersion

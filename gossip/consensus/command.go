@@ -85,12 +85,12 @@ type command struct {
 	Config *clusterSettings   `json:"config,omitempty"`
 	// Missing describes the data loss of the failover whose StartEpoch equals Epoch.
 	Missing *state.Missing `json:"missing,omitempty"`
-	// Accepted has the details of opAccept. Older releases neither send nor read it.
+	// Accepted has the details of opAccept.
 	Accepted *model.Acceptance `json:"accepted,omitempty"`
 	// Restore and Restored are the details of opBeginRestore and opCompleteRestore.
 	Restore  *state.Restore        `json:"restore,omitempty"`
 	Restored *model.RestoredServer `json:"restored,omitempty"`
-	// EndRepair makes opRenew end the row repair. An older leader only renews, and has no repair lease.
+	// EndRepair makes opRenew end the row repair.
 	EndRepair bool `json:"end_repair,omitempty"`
 
 	// The leader fills in the remaining fields. They are not serialised, so no other node can set them.
@@ -108,6 +108,9 @@ const (
 	codeRefused resultCode = "refused" // a guard has definitely refused the command
 	codeStale   resultCode = "stale"   // the command's token or epoch is not the current one
 	codeInvalid resultCode = "invalid" // the command is malformed, or the leader does not know it
+
+	// codeMigrated means that the migration took the command's place in the log. It never leaves the leader.
+	codeMigrated resultCode = "migrated"
 )
 
 // commandResult is the leader's response to a command. It is sent once the command's write is committed.

@@ -20,9 +20,9 @@
 //   - A lease starts in the copying phase, in which it expires unless it is renewed. It enters the critical phase
 //     before the holder stops mysqld, and then never expires.
 //   - An incarnation is a random id that a node gets whenever it starts without a Raft log.
-//   - The protocol version says which features a sidecar's release has. Its JSON key is "edition".
-//   - Legacy releases stored commands in the log, which every member evaluated. The migration is the log entry that
-//     switches a cluster from that format to the document.
+//   - The protocol version tells a sidecar's release; see state.CurrentProtocol. Its JSON key is "edition".
+//   - Legacy releases (up to 0.3) stored commands, which every member evaluated. The migration is the log entry that
+//     starts the document, in such a log or in an empty one.
 //   - A quorum recovery forms a new Raft cluster from one survivor, after a majority is permanently lost.
 //
 // # Files
@@ -48,5 +48,6 @@
 //   - bootstrap.go, members.go, survey.go: forming the cluster, changing its membership, and polling the members
 //   - quorumrecovery.go: forming a new cluster after a permanent loss of quorum
 //   - legacy.go, migration.go: the logs and snapshots of legacy releases, and the migration from them
+//   - release.go: which releases work together with this one
 //   - raftinstance.go, store.go, stream.go, raftlogger.go: running Raft on a disk and a network that can fail
 package consensus

@@ -152,8 +152,7 @@ func (m *stateMachine) trackStateChange() {
 // evaluate works out what a command would do to the leader's copy of the cluster state, and leaves that copy unchanged.
 // It returns the encoded Raft log entry to append, and the command's result. It fails if the copy is invalid.
 //
-// While the cluster still uses the legacy log format (m.doc.Index is 0), the result is a placeholder. In that format, a
-// command is evaluated only when its log entry is applied.
+// If there is no document yet, it returns the migration entry instead, with the result code codeMigrated.
 func (m *stateMachine) evaluate(cmd command, wallClock func() time.Time) (data []byte, result commandResult, err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -174,8 +173,8 @@ func (m *stateMachine) evaluate(cmd command, wallClock func() time.Time) (data [
 
 	var entry any
 	if m.doc.Index == 0 {
-		result.Code = codeOK
-		entry, err = m.newLegacyEntry(cmd)
+		result.Code = codeMigrated
+		entry, err = m.newMigrationEntry(cmd)
 	} else {
 		var write *casWrite
 		write, result, err = m.doc.evaluate(cmd)

@@ -14,7 +14,7 @@ import (
 // is not charged.
 func TestUnconfirmedGrantIsReleased(t *testing.T) {
 	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
-		tc.waitForMigration() // before the migration, the holder also sends status requests
+		tc.waitForMigration()
 		lead := tc.leader()
 		holder := tc.otherNode(lead)
 		var lost atomic.Bool

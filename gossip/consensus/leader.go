@@ -94,8 +94,9 @@ func (n *Node) runLeaderTasks(
 }
 
 // initLeaderTerm prepares a newly elected leader, and reports whether it succeeded. It first waits for a Raft barrier,
-// because only then does this node's state include everything committed in earlier terms. It then gives a new cluster
-// its id. If the cluster was just re-formed after a loss of quorum, it also commits the removal of the lost nodes.
+// because only then does this node's state include everything committed in earlier terms. It then migrates a legacy
+// log, or gives a new cluster its id.
+// If the cluster was just re-formed after a loss of quorum, it also commits the removal of the lost nodes.
 func (n *Node) initLeaderTerm(ctx context.Context, inst *raftInstance, term uint64) bool {
 	ctx, cancel := context.WithTimeout(ctx, leaderInitTimeout)
 	defer cancel()
@@ -104,9 +105,13 @@ func (n *Node) initLeaderTerm(ctx context.Context, inst *raftInstance, term uint
 		n.log.Debug("raft barrier", "err", err)
 		return false
 	}
-	if inst.machine.clusterID() == "" {
-		if !n.propose(ctx, inst, command{Op: opInit, ID: randomHex(8)}) {
+	hasID := inst.machine.clusterID() != ""
+	if !hasID || !inst.machine.hasMigrated() {
+		if !n.propose(ctx, inst, command{Op: opInit, ID: randomHex(8)}) { // an existing id is kept
 			return false
+		}
+		if hasID {
+			n.log.Info("upgraded the Raft log format")
 		}
 	}
 	if err := n.finishRecovery(ctx, inst); err != nil {

@@ -11,26 +11,22 @@ import (
 	"resilver/watchdog/model"
 )
 
-// The log of a legacy release contains commands, which every member evaluates itself. A cluster keeps using that
-// format as long as it has a legacy member; migration.go describes what happens then.
+// The log of a legacy release contains commands, which every member evaluates itself. This release only reads
+// that format: its first act as the leader of such a log is the migration (see migration.go).
 //
 // A legacy command must produce the same result as it did in its release, however the current rules change.
 // TestLegacyLogsReplayUnchanged checks that.
 
-// Protocol versions, as sidecars report them. Releases before 0.6.0 are named by their commits. The first one, 6f51567,
-// reports no version.
+// The protocol versions that legacy logs and snapshots name. The first release, 0.1, names none.
 const (
-	protocolLegacy2     = 2 // release 04993f3
-	protocolLastLegacy  = 5 // release 9dedbcf
-	protocolDocument    = 8 // the first with the document
-	protocolRepairLease = 9 // the first with the repair lease
+	protocolLegacy2    = 2 // release 0.2
+	protocolLastLegacy = 5 // release 0.3
 )
 
 // Operations that exist only before the migration.
 const (
 	opAdopt      op = "adopt"
 	opAmendRules op = "amend-rules" // switches to the rules of a newer legacy protocol version
-	opMigrate    op = "change-over" // never appears in the log; see newLegacyEntry
 )
 
 // legacyEntry is a Raft log entry in the legacy format.
@@ -136,7 +132,7 @@ func (m *stateMachine) runLegacyOperation(index uint64, cmd command) commandResu
 		return s.adopt(index, cmd)
 	case cmd.Op == opAmendRules:
 		return m.amendRules(cmd)
-	case m.lacksOperationLocked(cmd.Op):
+	case m.lacksOperation(cmd.Op):
 		return commandResult{Code: codeStale}
 
 	case cmd.Op == opAcquire && cmd.Request != nil:
@@ -206,7 +202,7 @@ func (m *stateMachine) runFirstReleaseOperation(index uint64, cmd command) comma
 	return result
 }
 
-// adopt handles opAdopt, a command that only older releases send. With it, a sidecar that has restarted during a
+// adopt handles opAdopt, a command that only legacy logs contain. With it, a sidecar that has restarted during a
 // rebuild reclaims its lease. The lease is renewed if the rebuild is in its critical phase (from stopping mysqld
 // onwards). If the rebuild was still cloning, the lease is ended, and the result is codeStale.
 func (s *clusterState) adopt(index uint64, cmd command) commandResult {
@@ -220,20 +216,9 @@ func (s *clusterState) adopt(index uint64, cmd command) commandResult {
 	return s.renew(index, cmd)
 }
 
-// lacksOperation reports whether the cluster still uses a legacy protocol version that does not have the operation.
+// lacksOperation reports whether the legacy protocol version in force does not have the operation. The caller must hold
+// m.mu.
 func (m *stateMachine) lacksOperation(operation op) bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.lacksOperationLocked(operation)
-}
-
-// lacksOperationLocked reports whether the cluster still uses a legacy protocol version that does not have the
-// operation. The caller must hold m.mu.
-func (m *stateMachine) lacksOperationLocked(operation op) bool {
-	if m.doc.Index != 0 {
-		return false
-	}
-
 	switch operation {
 	case opUpdatePrimary, opBackups:
 		return true
@@ -243,19 +228,9 @@ func (m *stateMachine) lacksOperationLocked(operation op) bool {
 	return false
 }
 
-// newLegacyEntry returns the log entry for a command while the cluster still uses the legacy log format. The entry
-// holds the command itself. For opMigrate, it is instead the entry that switches the cluster to the current format. The
-// caller must hold m.mu.
-func (m *stateMachine) newLegacyEntry(cmd command) (legacyEntry, error) {
-	if cmd.Op == opMigrate {
-		return m.newMigrationEntry(cmd)
-	}
-	return legacyEntry{command: cmd}, nil
-}
-
 // mergeLegacyPause returns pause combined with the existing pause of the same node, if there is one: it gets the later
 // end time and both reasons. The legacy log format allows only one pause per node, so the new one replaces the old one
-// and must stand for both.
+// and must stand for both. That still happens under a leader of 0.6 that has not migrated.
 func mergeLegacyPause(pause model.Pause, existing []model.Pause) model.Pause {
 	for _, old := range existing {
 		if old.Node != pause.Node {

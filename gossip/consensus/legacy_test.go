@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"compress/gzip"
 	"encoding/json"
 	"errors"
@@ -134,7 +135,7 @@ func findMissing(got, want any, path string) string {
 func checkMigrationKeepsState(t *testing.T, m *stateMachine, index uint64) {
 	t.Helper()
 	before := *m.state
-	data, _, err := m.evaluate(command{Version: commandVersion, RequestID: "change", Op: opMigrate, term: 7}, func() time.Time { return time.UnixMilli(before.Clock) })
+	data, _, err := m.evaluate(command{Version: commandVersion, RequestID: "change", Op: opInit, term: 7}, func() time.Time { return time.UnixMilli(before.Clock) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -165,7 +166,7 @@ func TestLegacyReleaseGrantsNothingAfterMigration(t *testing.T) {
 	m := newStateMachine(newRecordCache(&removalList{}))
 	m.Apply(newLog(1, command{Version: commandVersion, RequestID: "init", Op: opInit, ID: "c1"}))
 	byLog := restoreFromSnapshot(t, m)
-	data, _, err := m.evaluate(command{Version: commandVersion, RequestID: "change", Op: opMigrate}, time.Now)
+	data, _, err := m.evaluate(command{Version: commandVersion, RequestID: "change", Op: opInit}, time.Now)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -190,103 +191,173 @@ func TestLegacyReleaseGrantsNothingAfterMigration(t *testing.T) {
 	}
 }
 
-// bootstrapWithProtocol starts all nodes with a legacy protocol version, and forms their Raft cluster directly.
-func (tc *testCluster) bootstrapWithProtocol(protocolVersion int) {
+// storeLegacyLog leaves all nodes stopped, with the same legacy log. It ends with the given commands.
+func (tc *testCluster) storeLegacyLog(commands ...command) {
 	tc.t.Helper()
-	tc.setProtocol(protocolVersion, tc.names...)
 	var servers []raft.Server
 	for _, name := range tc.names {
 		id := tc.start(name).id
+		tc.stop(name)
 		servers = append(servers, raft.Server{ID: id, Address: addressOf(id, peerAddress(name))})
 	}
-	inst, done := tc.node(tc.names[0]).instance()
-	defer done()
-	if err := inst.raft.BootstrapCluster(raft.Configuration{Servers: servers}).Error(); err != nil {
-		tc.t.Fatal(err)
+
+	logs := []*raft.Log{{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(raft.Configuration{Servers: servers})}}
+	for i, cmd := range append([]command{{Op: opInit, ID: "c1"}, {Op: opAmendRules, ProtocolVersion: protocolLastLegacy}}, commands...) {
+		cmd.Version, cmd.RequestID, cmd.At = commandVersion, fmt.Sprint("legacy", i), cmp.Or(cmd.At, time.Now().UnixMilli())
+		log := newLog(uint64(len(logs)+1), cmd)
+		log.Term = 1
+		logs = append(logs, log)
 	}
-	tc.leader()
+	for _, name := range tc.names {
+		store, err := openUnsynced(tc.hosts[name].dir)
+		if err != nil {
+			tc.t.Fatal(err)
+		}
+		if err := errors.Join(store.SetUint64([]byte("CurrentTerm"), 1), store.StoreLogs(logs), store.Close()); err != nil {
+			tc.t.Fatal(err)
+		}
+	}
 }
 
-// The migration waits for that member whether it is running or not. Other members may be downgraded until then, and a
-// lease survives the whole process.
-func TestMigrationWaitsForTheLastMember(t *testing.T) {
+// legacyCommands records a primary, a removal whose key is not active yet, a pause, and a critical lease with token 7.
+func legacyCommands() []command {
+	return []command{
+		{Op: opSetPrimary, Primary: &primaryRecord{PrimaryRecord: state.PrimaryRecord{Node: "db1", ServerUUID: "id-db1"}}},
+		{Op: opRemove, Removed: []removal{{Removal: model.Removal{Node: "db9"}, Key: "k2"}}},
+		{Op: opPause, Pause: &model.Pause{Node: "db1", By: "ann", Reason: "racks"}},
+		{Op: opAcquire, Node: "db2", TTL: time.Minute, Request: leaseRequest("a")},
+		{Op: opEnterCritical, Node: "db2", Token: 7},
+	}
+}
+
+// wantLegacyState fails the test unless the node has migrated, and has kept what legacyCommands recorded.
+func (tc *testCluster) wantLegacyState(name string) {
+	tc.t.Helper()
+	s := tc.node(name).State()
+	hasLease := s.Lease != nil && s.Lease.Token == 7 && s.Lease.Phase == model.PhaseCritical
+	hasPrimary := s.Primary != nil && s.Primary.Node == "db1"
+	hasPause := len(s.Pauses) == 1 && s.Pauses[0].Reason == "racks"
+	if !tc.stateMachineOf(name).hasMigrated() || s.ClusterID != "c1" || !hasLease || !hasPrimary || !hasPause ||
+		len(s.History) != 1 || len(s.AwaitingUpgrade) > 0 || len(tc.node(name).GossipKeys()) == 0 {
+		tc.t.Errorf("%s: %+v, keys %v", name, s, tc.node(name).GossipKeys())
+	}
+}
+
+// A quorum migrates what a legacy release stored, and a member that starts later catches up.
+func TestStoredLegacyLogMigratesWithAMemberDown(t *testing.T) {
 	withUnstartedCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
-		tc.bootstrapWithProtocol(protocolLastLegacy)
-		awaited := func(want ...string) {
-			t.Helper()
-			time.Sleep(time.Minute)
-			if s := tc.node("db1").State(); !slices.Equal(s.AwaitingUpgrade, want) || tc.stateMachineOf("db1").hasMigrated() {
-				t.Fatalf("want %v awaited: %+v", want, s)
-			}
-		}
-		tc.restartWithProtocol("db1", protocolDocument)
-		tc.leader()
-		l := tc.mustAcquireEventually("db1", "a", "db2")
-		if err := l.EnterCritical(t.Context()); err != nil {
-			t.Fatal(err)
-		}
-		tc.restartWithProtocol("db2", protocolDocument)
-		awaited("db3")
-		tc.restartWithProtocol("db2", protocolLastLegacy)
-		tc.restartWithProtocol("db3", protocolDocument)
-		awaited("db2")
-		tc.stop("db2")
-		awaited("db2")
-		tc.restartWithProtocol("db2", protocolDocument)
+		tc.storeLegacyLog(legacyCommands()...)
+		tc.start("db1")
+		tc.start("db2")
 		tc.waitForMigration()
-		if _, err := tc.acquire("db3", "b", "db2"); err == nil {
-			t.Fatal("granted twice")
+		tc.start("db3")
+		tc.waitForMigration()
+		time.Sleep(time.Minute)
+		tc.waitForEqualDocuments()
+		for _, name := range tc.names {
+			tc.wantLegacyState(name)
 		}
-		if err := l.Release(t.Context(), model.Record{Outcome: model.Healed}); err != nil {
-			t.Fatal(err)
-		}
-		if next := tc.mustAcquire("db3", "b", "db2"); next.Token() <= l.Token() || len(tc.node("db1").State().AwaitingUpgrade) > 0 {
-			t.Errorf("token %d after %d; %+v", next.Token(), l.Token(), tc.node("db1").State())
+		if _, err := tc.acquire("db3", "b", "db1"); err == nil {
+			t.Error("granted twice")
 		}
 	})
 }
 
-// The node gets no log entry, vote or lease, not even from a member that has just started. It is told why, and still
-// learns who the primary is. The others report it as downgraded, and it rejoins after an upgrade.
-func TestNodeDowngradedAfterMigrationIsRejected(t *testing.T) {
-	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
-		tc.waitForMigration()
-		time.Sleep(time.Second) // until it is on disk
-		tc.stopAll()
-		tc.restartWithProtocol("db3", protocolLastLegacy)
+func TestStoredLegacyLogSurvivesAQuorumRecovery(t *testing.T) {
+	withUnstartedCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		tc.storeLegacyLog(legacyCommands()...)
 		tc.start("db2")
 		time.Sleep(time.Minute)
-		if s := tc.node("db2").State(); s.Quorum || !slices.Equal(s.Downgraded, []string{"db3"}) {
-			t.Fatalf("a leader is elected with its vote, or it is not named: %+v", s)
-		}
-		tc.start("db1")
-		lead := tc.leader()
-		if err := tc.node(lead).Pause(t.Context(), model.Pause{Node: "db1"}); err != nil {
+		if err := tc.forceNewCluster("db2", "db1", "db3"); err != nil {
 			t.Fatal(err)
 		}
-		for range 3 {
-			time.Sleep(20 * time.Second)
-			if err := tc.node(tc.leader()).YieldLeadership(t.Context()); err != nil {
-				t.Errorf("the leader hands over to it: %v", err)
+		tc.wantLegacyState("db2")
+	})
+}
+
+// In legacy releases, a clock that was once ahead prolonged cooldowns. After the migration it no longer does.
+func TestMigrationResetsAClockThatWasAhead(t *testing.T) {
+	withUnstartedCluster(t, threeNodes(), func(_ *testing.T, cluster *testCluster) {
+		cools := model.Budget{NodePerDay: 100, ClusterPerHour: 100, Cooldown: 2 * time.Minute}
+		request := leaseRequest("a")
+		request.Budget, request.Donor = cools, "db3"
+		cluster.storeLegacyLog(
+			command{Op: opAcquire, At: time.Now().Add(day).UnixMilli(), Node: "db1", TTL: time.Minute, Request: request},
+			command{Op: opRelease, Node: "db1", Token: 4, Record: &model.Record{Outcome: model.Healed}})
+		cluster.startAll()
+		cluster.waitForMigration()
+
+		tc := skewedCluster{testCluster: cluster}
+		tc.wantHeal("db1", cools, "cooldown")
+		time.Sleep(2*time.Minute + 5*time.Second)
+		tc.wantHeal("db1", cools, "")
+		tc.wantHeal("db1", model.Budget{NodePerDay: 2, ClusterPerHour: 100}, "budget-node")
+	})
+}
+
+// The first entry is a migration, because 0.6 starts a document in no other way.
+func TestNewClusterWritesNoLegacyCommand(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		inst, done := tc.node(tc.leader()).instance()
+		defer done()
+
+		var kinds []string
+		for index := uint64(1); index <= inst.raft.AppliedIndex(); index++ {
+			var log raft.Log
+			if err := inst.store.GetLog(index, &log); err != nil {
+				t.Fatal(err)
+			}
+			var entry struct{ Begin, Write json.RawMessage }
+			switch {
+			case log.Type != raft.LogCommand:
+			case json.Unmarshal(log.Data, &entry) == nil && entry.Write != nil:
+				kinds = append(kinds, "write")
+			case entry.Begin != nil:
+				kinds = append(kinds, "begin")
+			default:
+				t.Errorf("a legacy command: %s", log.Data)
 			}
 		}
-		const says = "the sidecar of db3 runs an older release that cannot read the cluster's Raft log: upgrade it"
-		if err := errors.Join(tc.node("db1").SetPrimary(t.Context(), nil, state.PrimaryRecord{Node: "db3", ServerUUID: "id", By: "ann"}, nil), tc.node("db3").ReadBarrier(t.Context())); err != nil {
-			t.Fatal(err)
+		if kinds = slices.Compact(kinds); !slices.Equal(kinds, []string{"begin", "write"}) {
+			t.Errorf("the log has %v", kinds)
 		}
-		if s := tc.node("db3").State(); s.Refused != "" || s.Quorum || len(s.Pauses) > 0 || s.Primary == nil {
-			t.Errorf("db3: %+v", s)
+	})
+}
+
+// The legacy format allows only one pause per node, so that pause must stand for both.
+func TestLegacyPausesOfTwoOperatorsAreMerged(t *testing.T) {
+	racks := model.Pause{By: "ann", Reason: "racks", Until: state.StampOf(time.Now().Add(time.Hour))}
+	backup := model.Pause{By: "bob", Reason: "backup", Until: state.StampOf(time.Now().Add(time.Minute))}
+	merged := racks
+	for range 2 {
+		merged = mergeLegacyPause(backup, []model.Pause{merged})
+		if merged.Reason != "backup; and by ann: racks" || merged.Until != racks.Until {
+			t.Errorf("%+v", merged)
 		}
-		if _, err := tc.acquire("db3", "a", "db2"); err == nil || !strings.Contains(err.Error(), says) {
+	}
+}
+
+// The node gets no lease. It is told why, and still learns who the primary is. The leader reports it until its upgrade.
+func TestOutdatedSidecarIsRejected(t *testing.T) {
+	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
+		lead := tc.leader()
+		old := tc.otherNode(lead)
+		tc.restartWithProtocol(old, state.OutdatedProtocol)
+		time.Sleep(10 * time.Second)
+
+		if err := tc.node(old).ReadBarrier(t.Context()); err != nil {
+			t.Error(err)
+		}
+		if _, err := tc.acquire(old, "a", lead); err == nil || !strings.Contains(err.Error(), state.OutdatedSidecarMessage(old)) {
 			t.Errorf("it asks for the lease: %v", err)
 		}
-		if s := tc.node("db1").State(); !slices.Equal(s.Downgraded, []string{"db3"}) {
-			t.Errorf("db1: %+v", s)
+		if s := tc.node(lead).State(); !slices.Equal(s.Downgraded, []string{old}) {
+			t.Errorf("%s: %+v", lead, s)
 		}
-		tc.restartWithProtocol("db3", protocolDocument)
-		tc.waitForEqualDocuments()
-		tc.mustAcquireEventually("db3", "a", "db2")
-		tc.waitUntil("it is named no more", func() bool { return len(tc.node("db1").State().Downgraded) == 0 })
+
+		tc.restartWithProtocol(old, state.PreviousProtocol)
+		tc.mustAcquireEventually(old, "a", lead)
+		tc.waitUntil("it is named no more", func() bool { return len(tc.node(lead).State().Downgraded) == 0 })
 	})
 }
 
@@ -316,7 +387,7 @@ func TestNodeWithALogGapStopsParticipating(t *testing.T) {
 		if _, err := m.Snapshot(); err == nil || tc.forceNewCluster(behind, lead) == nil {
 			t.Error("a snapshot, or a new group, would hide the gap")
 		}
-		tc.restartWithProtocol(behind, protocolDocument)
+		tc.restartWithProtocol(behind, state.CurrentProtocol)
 		forget() // this time no write reveals the gap
 		tc.transferLeadership(tc.leader(), behind)
 		tc.waitUntil("it has led, and given up", func() bool { return tc.node(behind).restarts.Load() > 0 })

@@ -229,13 +229,13 @@ func (n *Node) maintainMembership(ctx context.Context, inst *raftInstance, liven
 }
 
 // isCaughtUp asks a member for its status, and reports whether its Raft log is at most maxLogLag entries behind this
-// node's. The member must also belong to this cluster, and run a release that supports the cluster's log format.
+// node's. The member must also belong to this cluster, and run a release that works with this one.
 func (n *Node) isCaughtUp(ctx context.Context, inst *raftInstance, id raft.ServerID) bool {
 	status := n.fetchMemberStatus(ctx, id)
 	if status == nil || status.ClusterID != inst.machine.clusterID() {
 		return false
 	}
-	if n.checkPeerRelease(status.Name, status.ProtocolVersion < protocolDocument) != nil {
+	if n.checkPeerRelease(status.Name, status.ProtocolVersion) != nil {
 		return false
 	}
 	return status.LastIndex+maxLogLag >= inst.raft.LastIndex()

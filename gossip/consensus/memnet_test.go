@@ -13,14 +13,12 @@ import (
 // memNet is an in-memory network. A cut link silently drops what is sent, like a cut cable: nothing fails immediately,
 // and everything runs into its timeout.
 type memNet struct {
-	mu    sync.Mutex
-	cuts  map[[2]string]bool
-	ports map[string]*memStream
-	// legacyNodes are the nodes that appear to their peers as legacy releases.
-	legacyNodes map[string]bool
-	conns       map[*memConn]bool
-	delay       func() time.Duration   // returns the latency of a request or response; may be nil
-	dropCall    func(from string) bool // reports whether a request or response is lost; may be nil
+	mu       sync.Mutex
+	cuts     map[[2]string]bool
+	ports    map[string]*memStream
+	conns    map[*memConn]bool
+	delay    func() time.Duration   // returns the latency of a request or response; may be nil
+	dropCall func(from string) bool // reports whether a request or response is lost; may be nil
 	// refuse returns the error with which one node rejects another; may be nil.
 	refuse func(from, to string) error
 	random *rand.Rand
@@ -28,11 +26,10 @@ type memNet struct {
 
 func newMemNet(seed uint64) *memNet {
 	return &memNet{
-		cuts:        map[[2]string]bool{},
-		ports:       map[string]*memStream{},
-		conns:       map[*memConn]bool{},
-		legacyNodes: map[string]bool{},
-		random:      rand.New(rand.NewPCG(seed, 1)),
+		cuts:   map[[2]string]bool{},
+		ports:  map[string]*memStream{},
+		conns:  map[*memConn]bool{},
+		random: rand.New(rand.NewPCG(seed, 1)),
 	}
 }
 
@@ -153,20 +150,16 @@ func (n *memNet) wrap(pipe net.Conn, from, to string) *memConn {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.conns[conn] = true
-	conn.legacyPeer = n.legacyNodes[to]
 	return conn
 }
 
 // memConn is one end of a connection on a memNet.
 type memConn struct {
 	net.Conn
-	net        *memNet
-	from, to   string
-	legacyPeer bool
-	lostData   lockedFlag
+	net      *memNet
+	from, to string
+	lostData lockedFlag
 }
-
-func (c *memConn) LegacyPeer() (string, bool) { return c.to, c.legacyPeer }
 
 // lockedFlag is a bool that is safe for concurrent use, also while memNet's lock is held.
 type lockedFlag struct {

@@ -42,8 +42,7 @@ type Options struct {
 	StateDir string   // a directory used only by Raft; New creates it if necessary
 	Join     []string // the gossip addresses in cluster.join
 
-	// Stream carries Raft's connections. Stop closes it. If the other end of a connection can be a legacy release,
-	// the connection must implement legacyPeerConn.
+	// Stream carries Raft's connections. Stop closes it.
 	Stream raft.StreamLayer
 	// PeerAddress is the host:port at which other nodes reach this node's TLS port.
 	PeerAddress string

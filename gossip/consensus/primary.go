@@ -243,9 +243,6 @@ func (n *Node) proposeObservedPrimary(ctx context.Context, inst *raftInstance) {
 	if !isLeader {
 		return
 	}
-	if inst.machine.lacksOperation(opSetPrimary) {
-		return // the cluster still runs an older protocol without this command
-	}
 	current := n.primary.Load()
 	if current == nil && inst.surveyedTerm.Load() != term {
 		return // the other members may have a record, and have not been asked in this term

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -219,50 +218,6 @@ func TestPrimaryIsKnownEverywhereAtOnce(t *testing.T) {
 		time.Sleep(time.Minute)
 		if who := alone.State().AwaitingUpgrade; len(who) > 0 {
 			t.Errorf("started alone it waits for %v to know rules that all knew", who)
-		}
-	})
-}
-
-// A member whose release has no primary record keeps the cluster from recording one. It is reported as awaited, whether
-// it is running or not.
-func TestPrimaryIsNotRecordedWithALegacyMember(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		tc := newTestCluster(t, 1, threeNodes()...)
-		defer tc.stopAll()
-		var observed observedPrimary
-		observed.install(tc)
-		observed.set("db1")
-		tc.bootstrapWithProtocol(protocolLegacy2)
-		tc.restartWithProtocol("db1", protocolDocument)
-		tc.restartWithProtocol("db2", protocolDocument)
-		awaited := func() bool { return slices.Equal(tc.node("db2").State().AwaitingUpgrade, []string{"db3"}) }
-		tc.waitUntil("db3 is awaited", awaited)
-		tc.stop("db3")
-		time.Sleep(time.Minute)
-		if !awaited() || tc.node("db1").Primary() != nil {
-			t.Errorf("awaited %v, primary %v", tc.node("db2").State().AwaitingUpgrade, tc.node("db1").Primary())
-		}
-		err := tc.node("db1").SetPrimary(t.Context(), nil, state.PrimaryRecord{Node: "db1", ServerUUID: "id-db1", By: "ann"}, nil)
-		if err == nil || !strings.Contains(err.Error(), "db3") {
-			t.Errorf("appointed: %v", err)
-		}
-		if err := tc.node("db1").UpdateSettings(t.Context(), setTo("policy.mode", "heal"), "ann"); err == nil || !strings.Contains(err.Error(), "db3") {
-			t.Errorf("set: %v", err)
-		}
-		tc.restartWithProtocol("db3", protocolLastLegacy)
-		tc.waitForPrimary("db1")
-		db1 := tc.node("db1")
-		closing := stageCommand("db1", 0, state.StageDemoting, "db1").Primary.PrimaryRecord
-		if err := db1.UpdatePrimary(t.Context(), db1.Primary().Epoch, closing); err == nil || !strings.Contains(err.Error(), "db3") {
-			t.Errorf("switched: %v", err)
-		}
-		tc.restartWithProtocol("db3", protocolDocument)
-		tc.waitForMigration()
-		if who := tc.node("db2").State().AwaitingUpgrade; len(who) != 0 {
-			t.Errorf("still awaited: %v", who)
-		}
-		if err := db1.UpdatePrimary(t.Context(), db1.Primary().Epoch, closing); err != nil || !db1.Primary().ChangeInProgress() {
-			t.Errorf("not switched: %v", err)
 		}
 	})
 }

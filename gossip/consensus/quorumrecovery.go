@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 )
 
 // If a majority of the voters is permanently lost, one survivor forms a new single-node cluster from its copy of the
@@ -175,7 +176,7 @@ func (s *nodeStatus) checkAllowsRecovery(self *nodeStatus) error {
 		return fmt.Errorf("%s has a Raft leader: the remaining nodes join its cluster automatically", s.Name)
 	case s.Recovering:
 		return fmt.Errorf("%s is already re-forming the cluster: the remaining nodes join it automatically", s.Name)
-	case s.ProtocolVersion < protocolLastLegacy:
+	case s.ProtocolVersion < state.PreviousProtocol:
 		return fmt.Errorf("the sidecar on %s runs an older release: upgrade it first", s.Name)
 	case hasNewerLog:
 		return fmt.Errorf("%[1]s has more recent cluster state: run the command on %[1]s", s.Name)

@@ -222,7 +222,8 @@ func (inst *raftInstance) close() error {
 // Raft log. It waits until that entry is committed and applied, or its outcome is unknown.
 //
 // Commands are evaluated one at a time, so each sees the effects of all earlier ones. Another change may still reach
-// the log first. This entry then has no effect, and the command is evaluated again.
+// the log first. This entry then has no effect, and the command is evaluated again. It is also evaluated
+// again after the migration, which precedes the first command that this release commits.
 func (inst *raftInstance) commit(ctx context.Context, cmd command) (commandResult, error) {
 	select {
 	case inst.commitSlot <- struct{}{}:
@@ -233,8 +234,8 @@ func (inst *raftInstance) commit(ctx context.Context, cmd command) (commandResul
 
 	for {
 		cmd.term = inst.raft.CurrentTerm()
-		needsBarrier := inst.leaderTerm.Load() != cmd.term || cmd.Op == opMigrate
-		if needsBarrier {
+		// A term counts as initialised only after the migration, so that is always built from the whole log.
+		if inst.leaderTerm.Load() != cmd.term {
 			if err := inst.await(ctx, inst.raft.Barrier(enqueueTimeout)); err != nil {
 				return commandResult{}, err
 			}
@@ -252,13 +253,8 @@ func (inst *raftInstance) commit(ctx context.Context, cmd command) (commandResul
 		}
 		inst.announceCommit()
 
-		switch response := future.Response().(type) {
-		case commandResult: // in the legacy log format, a command is evaluated only when it is applied
-			result = response
-		case bool: // whether the entry took effect
-			if !response {
-				continue
-			}
+		if tookEffect, _ := future.Response().(bool); !tookEffect || result.Code == codeMigrated {
+			continue
 		}
 		result.Index = future.Index()
 		return result, nil

@@ -32,8 +32,8 @@ type removal struct {
 	Index uint64 `json:"index"`
 	// Key is the new gossip key, in the format of a key file.
 	Key string `json:"key"`
-	// KeyFrom is when the cluster began to change to Key, in Unix milliseconds. Before the migration, it is 0 until
-	// the leader activates the key.
+	// KeyFrom is when the cluster began to change to Key, in Unix milliseconds. In a legacy log, it may be 0 until
+	// the migration.
 	KeyFrom int64 `json:"key_from"`
 }
 

@@ -108,38 +108,6 @@ func TestRunningLeaderCanBeRemovedAndRejoin(t *testing.T) {
 	})
 }
 
-// A dead member no longer delays a protocol upgrade once it is removed. The gossip key changes only when all members
-// support that.
-func TestGossipKeyChangeWaitsForLegacyMembers(t *testing.T) {
-	withUnstartedCluster(t, fourNodes(), func(t *testing.T, tc *testCluster) {
-		tc.bootstrapWithProtocol(protocolLegacy2)
-		tc.stop("db4")
-		tc.restartWithProtocol("db2", protocolDocument)
-		tc.restartWithProtocol("db3", protocolDocument)
-		if err := tc.node("db2").Remove(t.Context(), model.Removal{Node: "db4"}, "k2"); err != nil {
-			t.Fatal(err)
-		}
-		tc.waitForRemoval("db4")
-		time.Sleep(time.Minute)
-		if keys := tc.node("db2").GossipKeys(); len(keys) != 0 {
-			t.Errorf("the key changes, which db1 would not notice: %v", keys)
-		}
-		tc.restartWithProtocol("db1", protocolLastLegacy)
-		keys := func(want int) func() bool {
-			return func() bool {
-				return !slices.ContainsFunc(threeNodes(), func(n string) bool { return len(tc.node(n).GossipKeys()) != want })
-			}
-		}
-		tc.waitUntil("the key changes", keys(1))
-		if err := tc.node("db2").Remove(t.Context(), model.Removal{}, "k3"); err != nil {
-			t.Fatal(err)
-		}
-		tc.waitUntil("it changes again", keys(2))
-		tc.restartWithProtocol("db1", protocolDocument)
-		tc.waitForMigration()
-	})
-}
-
 func TestLeaseHolderAndDonorCannotBeRemoved(t *testing.T) {
 	withCluster(t, threeNodes(), func(t *testing.T, tc *testCluster) {
 		l := tc.mustAcquire("db1", "a", "db2")

@@ -6,6 +6,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 )
 
 // A row repair takes the rebuild lease if that is free. While another node is being rebuilt, it gets the repair lease
@@ -18,7 +19,7 @@ func (s *clusterState) admitsRepair(node string) bool {
 	view := model.ConsensusState{
 		Lease:                &s.Lease.LeaseInfo,
 		History:              s.History,
-		RepairLeaseSupported: s.OldestProtocol >= protocolRepairLease,
+		RepairLeaseSupported: s.OldestProtocol >= state.PreviousProtocol,
 	}
 	return s.RepairLease == nil && view.RepairLeaseBlocker(node) == ""
 }
@@ -36,7 +37,7 @@ func (n *Node) recordOldestProtocol(ctx context.Context, inst *raftInstance, rep
 		}
 	}
 
-	if oldest != recorded && inst.machine.hasMigrated() {
+	if oldest != recorded {
 		n.propose(ctx, inst, command{Op: opOldestProtocol, ProtocolVersion: oldest})
 	}
 }

@@ -19,7 +19,7 @@ func repairRequest(id string) *model.LeaseRequest {
 // withBothLeases returns a fixture in which db3 clones from db1 and db2 repairs rows, and the tokens of those leases.
 func withBothLeases(t *testing.T) (fx *stateFixture, clone, repair uint64) {
 	fx = newStateFixture(t)
-	fx.state.OldestProtocol = protocolRepairLease
+	fx.state.OldestProtocol = state.PreviousProtocol
 	clone = fx.grant("db3", "clone")
 	granted := fx.acquire("db2", repairRequest("repair"))
 	fx.wantCode(codeOK, granted)
@@ -70,21 +70,15 @@ func TestFailedRepairWaitsForTheRebuildLease(t *testing.T) {
 	fx.wantCode(codeOK, fx.acquire("db2", repairRequest("again")))
 }
 
-func TestRepairLeaseNeedsAllSidecarsAndExpiresAlone(t *testing.T) {
+func TestRepairLeaseExpiresAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tc := newTestCluster(t, 1, threeNodes()...)
 		defer tc.stopAll()
-		tc.setProtocol(protocolDocument, "db1")
+		tc.setProtocol(state.PreviousProtocol, "db1")
 		tc.startAll()
 		tc.leader()
 		time.Sleep(2 * recordSyncInterval)
 		clone := tc.mustAcquire("db3", "clone", "db1")
-		if _, err := tc.node("db2").Acquire(t.Context(), *repairRequest("repair")); err == nil {
-			t.Fatal("granted with an older sidecar in the cluster")
-		}
-
-		tc.restartWithProtocol("db1", protocolRepairLease)
-		time.Sleep(2 * recordSyncInterval)
 		if _, err := tc.node("db2").Acquire(t.Context(), *repairRequest("repair")); err != nil {
 			t.Fatal(err)
 		}

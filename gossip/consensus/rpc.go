@@ -28,7 +28,7 @@ const maxBodyBytes = 1 << 20
 // remoteOperations are the operations that another node may request. Those that concern a lease treat the sender as
 // the holder, so a node can act only for itself.
 var remoteOperations = []op{
-	opAcquire, opRenew, opEnterCritical, opRelease, opAdopt, opPause, opResume, opAck, opAccept, opRemove, opBackups,
+	opAcquire, opRenew, opEnterCritical, opRelease, opPause, opResume, opAck, opAccept, opRemove, opBackups,
 	opSetPrimary, opUpdatePrimary, opConfigure, opCountLoss, opAckLoss, opBeginRestore, opCancelRestore, opCompleteRestore,
 }
 
@@ -144,7 +144,7 @@ func (n *Node) Handle(ctx context.Context, caller string, body []byte) ([]byte, 
 	// A sidecar whose release is too old for the cluster is rejected. It may still read the primary record, because
 	// load balancers ask that sidecar which node is the primary.
 	readOnly := req.Method == methodStatus || req.Command != nil && isReadBarrier(*req.Command)
-	err := n.checkPeerRelease(caller, req.ProtocolVersion < protocolDocument)
+	err := n.checkPeerRelease(caller, req.ProtocolVersion)
 	if err != nil && !readOnly {
 		return nil, err
 	}

@@ -23,8 +23,8 @@ var (
 )
 
 // The test runs three nodes through partitions, slow and lost responses, restarts, leader changes and clock drift.
-// Leaders also die or freeze between evaluating a command and appending it, and every second cluster migrates during
-// the run. It checks that two holders never have a valid lease at once, and that all replies are linearizable.
+// Leaders also die or freeze between evaluating a command and appending it.
+// It checks that two holders never have a valid lease at once, and that all replies are linearizable.
 func TestLeaseIsExclusiveUnderFaults(t *testing.T) {
 	var grants, faultCount atomic.Int64
 	t.Cleanup(func() {
@@ -80,10 +80,6 @@ func simulate(t *testing.T, seed uint64, history *callHistory, faultCount *atomi
 			opts.afterEvaluate = func() { faults.maybeInject(host.name) }
 		}
 	}
-	migratesDuringRun := seed%2 == 1
-	if migratesDuringRun {
-		tc.setProtocol(protocolLastLegacy, "db1")
-	}
 
 	tc.startAll()
 	tc.leader()
@@ -106,11 +102,6 @@ func simulate(t *testing.T, seed uint64, history *callHistory, faultCount *atomi
 	})
 	running.Go(func() { runChaos(ctx, tc) })
 	running.Go(func() { faults.runKillLoop(ctx) })
-	running.Go(func() {
-		if migratesDuringRun && sleep(ctx, 30*time.Second) {
-			tc.restart("db1", protocolDocument, 0)
-		}
-	})
 	running.Wait()
 
 	faults.enabled.Store(false)

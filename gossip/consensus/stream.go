@@ -95,8 +95,7 @@ type streamLayer struct {
 	address    raft.ServerAddress
 	underlying raft.StreamLayer
 	// resolve returns a member's current host:port, or "" if that is unknown.
-	resolve          func(raft.ServerID) string
-	checkPeerRelease func(node string, isLegacy bool) error
+	resolve func(raft.ServerID) string
 
 	accepted chan net.Conn
 	ctx      context.Context // cancelled by Close, which closes all connections
@@ -106,12 +105,11 @@ type streamLayer struct {
 // newStreamLayer returns the stream layer for a new Raft instance.
 func (n *Node) newStreamLayer() *streamLayer {
 	layer := &streamLayer{
-		self:             n.id,
-		address:          addressOf(n.id, n.opts.PeerAddress),
-		underlying:       n.opts.Stream,
-		resolve:          n.resolveMember,
-		checkPeerRelease: n.checkPeerRelease,
-		accepted:         make(chan net.Conn),
+		self:       n.id,
+		address:    addressOf(n.id, n.opts.PeerAddress),
+		underlying: n.opts.Stream,
+		resolve:    n.resolveMember,
+		accepted:   make(chan net.Conn),
 	}
 	layer.ctx, layer.cancel = context.WithCancel(context.Background())
 	return layer
@@ -127,26 +125,14 @@ func (l *streamLayer) offer(conn net.Conn) bool {
 	}
 }
 
-// legacyPeerConn is a connection whose other end may be a legacy release.
-type legacyPeerConn interface {
-	// LegacyPeer returns the name of the node at the other end, and whether it runs a legacy release.
-	LegacyPeer() (node string, isLegacy bool)
-}
-
-// bind wraps conn so that it is closed together with the layer. If the other end runs a legacy release, the connection
-// also stops working once the cluster has migrated from the legacy log format. expectedID is the Raft id that the
-// dialler's handshake must name, or "" for an outgoing connection.
+// bind wraps conn so that it is closed together with the layer. expectedID is the Raft id that the dialler's handshake
+// must name, or "" for an outgoing connection.
 func (l *streamLayer) bind(conn net.Conn, expectedID raft.ServerID) *boundConn {
-	bound := &boundConn{
+	return &boundConn{
 		Conn:          conn,
 		expectedID:    expectedID,
 		stopAutoClose: context.AfterFunc(l.ctx, func() { _ = conn.Close() }),
-		checkPeer:     func() error { return nil },
 	}
-	if peer, ok := conn.(legacyPeerConn); ok {
-		bound.checkPeer = func() error { return l.checkPeerRelease(peer.LegacyPeer()) }
-	}
-	return bound
 }
 
 // Accept implements net.Listener.
@@ -225,12 +211,11 @@ func (t retryingTransport) AppendEntries(
 type boundConn struct {
 	net.Conn
 	stopAutoClose func() bool
-	checkPeer     func() error  // fails if the other end runs a release that is no longer accepted
 	expectedID    raft.ServerID // empty if the connection is outgoing, or if the handshake has been read
 }
 
 // Read reads from the connection. On an incoming connection, the first read checks that the dialler has asked for this
-// node's Raft id. Read returns io.EOF if the other sidecar's release is too old for the cluster's Raft log format.
+// node's Raft id.
 func (c *boundConn) Read(buf []byte) (int, error) {
 	if c.expectedID != "" {
 		if err := c.readHandshake(); err != nil {
@@ -239,19 +224,7 @@ func (c *boundConn) Read(buf []byte) (int, error) {
 		c.expectedID = ""
 	}
 
-	n, err := c.Conn.Read(buf)
-	if c.checkPeer() != nil {
-		return 0, io.EOF // checkPeer has already logged the rejection
-	}
-	return n, err
-}
-
-// Write writes to the connection. It fails if the other sidecar's release is too old for the cluster's Raft log format.
-func (c *boundConn) Write(buf []byte) (int, error) {
-	if err := c.checkPeer(); err != nil {
-		return 0, err
-	}
-	return c.Conn.Write(buf)
+	return c.Conn.Read(buf)
 }
 
 // readHandshake reads the Raft id that the dialler wants to reach, and checks that it is this node's. The two differ if

@@ -215,9 +215,6 @@ func (n *Node) propose(ctx context.Context, inst *raftInstance, cmd command) boo
 func (n *Node) submitAndWait(ctx context.Context, action string, cmd command) error {
 	ctx, cancel := context.WithTimeout(ctx, operatorTimeout)
 	defer cancel()
-	if err := n.checkOperationAvailable(cmd.Op); err != nil {
-		return fmt.Errorf("%s: %w", action, err)
-	}
 
 	result, _, err := n.submit(ctx, cmd)
 	if err != nil {

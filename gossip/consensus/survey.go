@@ -124,12 +124,11 @@ func (n *Node) queryMember(ctx context.Context, server raft.Server) memberReply 
 // surveyAsLeader asks all members for their status (a survey), and returns the delay until it should be called again.
 //
 // The survey succeeds if a quorum responds, and no member rejects this node as removed. Only after a successful survey
-// in its term may a leader grant leases. The replies are then also used to learn the current time, and to upgrade the
-// cluster's protocol version.
+// in its term may a leader grant leases. The replies are then also used to learn the current time, and to record the
+// oldest protocol version among the members.
 //
 // If the cluster was re-formed after a loss of quorum, the nodes that were removed as lost could return and elect a
-// leader among themselves. The survey keeps that leader from granting leases. Releases before commit 9dedbcf make no
-// survey, so a removed sidecar of such a release must be kept from starting.
+// leader among themselves. The survey keeps that leader from granting leases.
 func (n *Node) surveyAsLeader(ctx context.Context, inst *raftInstance) time.Duration {
 	term := inst.leaderTerm.Load()
 	replies := n.surveyMembers(ctx, inst, false)
@@ -150,12 +149,11 @@ func (n *Node) surveyAsLeader(ctx context.Context, inst *raftInstance) time.Dura
 		inst.machine.syncClock(readings)
 	}
 
-	n.upgradeProtocol(ctx, inst, replies)
 	n.recordOldestProtocol(ctx, inst, replies)
 	inst.surveyedTerm.Store(term)
 
 	for _, reply := range replies {
-		if !reply.responded || !inst.machine.hasMigrated() {
+		if !reply.responded {
 			return memberUpkeepInterval
 		}
 	}

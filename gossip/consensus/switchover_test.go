@@ -11,7 +11,7 @@ import (
 // lease request.
 func withLease(t *testing.T, holder string, change func(*model.LeaseRequest)) (fx *stateFixture, token uint64) {
 	fx = newStateFixture(t)
-	fx.state.OldestProtocol = protocolRepairLease
+	fx.state.OldestProtocol = state.PreviousProtocol
 	fx.wantCode(codeOK, fx.do(setPrimaryCommand("db1", 0)))
 
 	req := leaseRequest("r1")

@@ -25,11 +25,8 @@ func (n *Node) State() model.ConsensusState {
 	}
 	inst.describeLeadership(&view)
 
-	view.AwaitingUpgrade, view.Downgraded = n.outdated.names(n.migrated.Load())
-	if !view.Quorum {
-		// The cluster may already use the current log format. Without a leader, this node may just not know that yet.
-		view.AwaitingUpgrade = nil
-	}
+	view.AwaitingUpgrade = n.migrationBlockers(&view)
+	view.Downgraded = n.outdated.names()
 
 	for _, server := range inst.servers() {
 		view.Members = append(view.Members, nameOf(server.ID))
@@ -109,7 +106,7 @@ func (m *stateMachine) view(now time.Time) model.ConsensusState {
 		Restore:              s.Restore,
 		Failovers:            s.Failovers,
 		Attempts:             s.Attempts.DeepCopy(),
-		RepairLeaseSupported: s.OldestProtocol >= protocolRepairLease,
+		RepairLeaseSupported: s.OldestProtocol >= state.PreviousProtocol,
 	}
 	if primary := m.primary.Load(); primary != nil {
 		view.Primary = new(primary.PrimaryRecord)

@@ -267,5 +267,5 @@ func UpgradePendingMessage(members []string) string {
 
 // OutdatedSidecarMessage explains that a member is too old to take part in Raft, and how to fix that.
 func OutdatedSidecarMessage(member string) string {
-	return "the sidecar of " + member + " runs an older release that cannot read the cluster's Raft log: upgrade it"
+	return "the sidecar of " + member + " runs a release before " + PreviousSeries + ", which does not work with this one: upgrade it"
 }
