@@ -196,6 +196,7 @@ func (a *app) installOptions(nodeBundle *bundle.Bundle, flags installFlags) (ins
 		Join:      a.provisionReplica,
 		Inspect:   flags.inspect,
 
+		QueryProtocols:         install.QueryProtocols,
 		ReplaceCA:              install.CAStep(flags.replaceCA),
 		GrantSysAdmin:          flags.grantSysAdmin,
 		NewReplicationPassword: flags.newReplicationPassword,

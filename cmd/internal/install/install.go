@@ -55,6 +55,8 @@ type Options struct {
 	NewReplicationPassword bool
 	// QueryPeers queries the other nodes' sidecars. It may be nil.
 	QueryPeers func(ctx context.Context, cfg *config.Config) PeerInfo
+	// QueryProtocols returns the protocol version of each running sidecar, by node name. It may be nil.
+	QueryProtocols func(ctx context.Context, cfg *config.Config) map[string]int
 }
 
 // Change is one step of a plan.
@@ -180,11 +182,18 @@ func (p *planner) steps() (checks, changes []step) {
 
 	case p.Config.Node.Arbiter:
 		p.Role = RoleArbiter
-		checks = []step{p.refuseMachine, p.refuseClockSkew, p.refuseNameConflict}
+		checks = []step{p.refuseOutdatedPeers, p.refuseMachine, p.refuseClockSkew, p.refuseNameConflict}
 		changes = []step{p.planBinary, p.planConfigFiles, p.planArbiterUnit, p.planVirtualIPUnits, p.planSidecar}
 
 	case p.Server == nil: // the configuration and certificates can be updated without mysqld
-		checks = []step{p.refuseClockSkew, p.refuseNameConflict, p.refuseVirtualIP, p.checkPasswordChange, p.checkMissingLogin}
+		checks = []step{
+			p.refuseOutdatedPeers,
+			p.refuseClockSkew,
+			p.refuseNameConflict,
+			p.refuseVirtualIP,
+			p.checkPasswordChange,
+			p.checkMissingLogin,
+		}
 		changes = []step{
 			p.planBinary,
 			p.planConfigFiles,
@@ -198,6 +207,7 @@ func (p *planner) steps() (checks, changes []step) {
 
 	default:
 		checks = []step{
+			p.refuseOutdatedPeers,
 			p.refuseMachine,
 			p.refuseClockSkew,
 			p.refuseNameConflict,

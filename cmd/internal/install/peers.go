@@ -42,17 +42,7 @@ func QueryPeers(ctx context.Context, cfg *config.Config, nodes []bundle.Node) Pe
 		addresses[n.Name] = net.JoinHostPort(n.Address, strconv.Itoa(cfg.Cluster.PeerPort))
 	}
 
-	port, err := peer.Listen(peer.Options{
-		Address:  "127.0.0.1:0",
-		Cluster:  cfg.Cluster.Name,
-		Node:     cfg.Node.Name,
-		Arbiter:  cfg.Node.Arbiter,
-		CAFile:   cfg.Cluster.TLS.CA,
-		CertFile: cfg.Cluster.TLS.Cert,
-		KeyFile:  cfg.Cluster.TLS.Key,
-		Nodes:    func() map[string]string { return addresses },
-		Logger:   slog.New(slog.DiscardHandler),
-	})
+	port, err := openPeerPort(cfg, addresses)
 	if err != nil {
 		return PeerInfo{} // the sidecar will report what is wrong with the certificates
 	}
@@ -80,6 +70,22 @@ func QueryPeers(ctx context.Context, cfg *config.Config, nodes []bundle.Node) Pe
 	}
 	queries.Wait()
 	return combined
+}
+
+// openPeerPort returns a port for requests to other sidecars, with the certificate that cfg names. addresses maps node
+// names to peer addresses.
+func openPeerPort(cfg *config.Config, addresses map[string]string) (*peer.Port, error) {
+	return peer.Listen(peer.Options{
+		Address:  "127.0.0.1:0",
+		Cluster:  cfg.Cluster.Name,
+		Node:     cfg.Node.Name,
+		Arbiter:  cfg.Node.Arbiter,
+		CAFile:   cfg.Cluster.TLS.CA,
+		CertFile: cfg.Cluster.TLS.Cert,
+		KeyFile:  cfg.Cluster.TLS.Key,
+		Nodes:    func() map[string]string { return addresses },
+		Logger:   slog.New(slog.DiscardHandler),
+	})
 }
 
 // probeOwnAddress sets info.NameConflicts if a sidecar with this node's name, self, already responds at the address
