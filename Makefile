@@ -54,6 +54,7 @@ on_live_system = [ -z "$(DESTDIR)" ] && [ "$$(id -u)" = 0 ]
 install: ## install the binary, units, manual, man pages and completions; accepts PREFIX=/usr/local and DESTDIR=
 	@if [ -O Makefile ]; then $(MAKE) --no-print-directory build; \
 		elif [ ! -x bin/resilver ] || [ ! -f bin/generated/resilver.1 ]; then echo "run make build first, as the owner of this checkout" >&2; exit 1; fi
+	@if $(on_live_system); then RESILVER_BINARY=$(bindir)/resilver sh deploy/packages/check-peers.sh; fi
 	install -Dm755 bin/resilver $(bindir)/.resilver.new
 	mv -f $(bindir)/.resilver.new $(bindir)/resilver
 	install -d $(unitdir)

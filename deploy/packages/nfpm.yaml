@@ -31,6 +31,7 @@ contents:
   - {src: "${BUILD}/share/zsh/site-functions/_resilver", dst: /usr/share/zsh/site-functions/_resilver, expand: true, packager: rpm}
 
 scripts:
+  preinstall: deploy/packages/check-peers.sh
   postinstall: deploy/packages/installed.sh
   preremove: deploy/packages/remove.sh
   postremove: deploy/packages/removed.sh

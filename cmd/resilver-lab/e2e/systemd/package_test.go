@@ -141,7 +141,7 @@ func checkRPMContents(t *testing.T, path string) {
 			t.Errorf("it lacks %s:\n%s", want, files)
 		}
 	}
-	for _, name := range []string{"installed", "remove", "removed"} {
+	for _, name := range []string{"check-peers", "installed", "remove", "removed"} {
 		text, err := os.ReadFile("../../../../deploy/packages/" + name + ".sh")
 		if err != nil {
 			t.Fatal(err)
