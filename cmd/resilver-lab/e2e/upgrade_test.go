@@ -18,8 +18,12 @@ import (
 	"testing"
 	"time"
 
+	"resilver/cmd/internal/install"
+	"resilver/cmd/internal/version"
 	"resilver/cmd/resilver-lab/lab"
+	"resilver/config"
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 )
 
 // buildRelease builds resilver at a commit.
@@ -123,26 +127,10 @@ func awaitSameConsensusState(t *testing.T, c *lab.Cluster, want *consensusState)
 	return want
 }
 
-// hasMigratedFormat reports whether the sidecars have logged the migration of the Raft format.
-func hasMigratedFormat(t *testing.T, c *lab.Cluster) bool {
-	t.Helper()
-	return slices.ContainsFunc(c.Nodes, func(n *lab.Node) bool {
-		log, err := os.ReadFile(n.SidecarLog())
-		must(t, err)
-		return strings.Contains(string(log), "upgraded the Raft log format")
-	})
-}
-
-func awaitFormatMigration(t *testing.T, c *lab.Cluster) {
-	t.Helper()
-	must(t, lab.WaitFor(t.Context(), time.Minute, "the change-over", func(context.Context) (bool, string) { return hasMigratedFormat(t, c), "no sidecar has logged it" }))
-}
-
-// TestUpgradeUnderRebuilds upgrades a cluster of release 9dedbcf node by node, each while another one clones. One node
-// is downgraded before the Raft format is migrated, which happens during a rebuild. Afterwards the primary and a
-// replica are downgraded.
+// TestUpgradeUnderRebuilds upgrades a cluster of the previous release node by node, each while another one clones. One
+// node is downgraded in between.
 func TestUpgradeUnderRebuilds(t *testing.T) {
-	before := buildRelease(t, "9dedbcf")
+	before := buildRelease(t, version.PreviousRelease)
 	onEngines(t, func(t *testing.T, engine string) {
 		c := upWith(t, lab.Options{Engine: engine, Binary: before, SidecarConfig: map[string]string{"policy.cooldown": "1s", "donor.max_rate": "4MiB"}})
 		stopLoad := startLoad(t, c)
@@ -168,42 +156,12 @@ func TestUpgradeUnderRebuilds(t *testing.T) {
 		}
 		rebuild(db2, db3, func() { restartWithBinary(t, db1, binary) })
 		rebuild(db3, db1, func() { restartWithBinary(t, db2, binary) })
-		awaitStatusText(t, db2, "waiting for db3: start or upgrade")
-		renewSupervisor(t, db2)
 		rebuild(db2, db3, func() { restartWithBinary(t, db1, before) })
-		awaitStatusText(t, db2, "waiting for db1, db3")
 		rebuild(db3, db2, func() { restartWithBinary(t, db1, binary) })
-		if hasMigratedFormat(t, c) {
-			t.Fatal("changed over without db3")
-		}
-		rebuild(db2, db1, func() {
-			restartWithBinary(t, db3, binary)
-			awaitFormatMigration(t, c)
-		})
-
-		const says = "the sidecar of db3 runs an older release that cannot read the cluster's Raft log: upgrade it"
-		restartWithBinary(t, db1, before)
-		awaitStatusText(t, db1, "no leader of the group answers; nothing can be rebuilt; reached: db2, db3") // the older release's wording
-		awaitStatusText(t, db2, strings.Replace(says, "db3", "db1", 1))
-		requirePrimaryEndpoint(t, db1)
-		restartWithBinary(t, db1, binary)
-		restartWithBinary(t, db3, before)
-		awaitStatusText(t, db2, says)
-		if code, said := runResilver(t, db3, "pause", "--reason", "racks"); code == 0 || !strings.Contains(said, says) {
-			t.Errorf("a pause there: %d, %s", code, said)
-		}
-		if code, said := runResilver(t, db3, "rebuild"); code == 0 || !strings.Contains(said, "lease") {
-			t.Errorf("a rebuild there: %d, %s", code, said)
-		}
-		injectFault(t, c, db2, "row-missing")
-		if count[db2]++; awaitHealed(t, db2, count[db2]).Donor != db1.Name {
-			t.Error("not copied from the one donor that is left")
-		}
-		restartWithBinary(t, db3, binary)
-		renewSupervisor(t, db3)
+		rebuild(db2, db1, func() { restartWithBinary(t, db3, binary) })
 		rebuild(db3, db2, func() {})
 
-		if a := awaitSameConsensusState(t, c, nil); len(a.History) != 7 || len(a.Lease.Pauses) != 1 || a.Lease.Breaker.Open {
+		if a := awaitSameConsensusState(t, c, nil); len(a.History) != 6 || len(a.Lease.Pauses) != 1 || a.Lease.Breaker.Open {
 			t.Errorf("%+v", a)
 		}
 		if _, out := runResilver(t, db3, "config", "scan.max_rate"); !strings.Contains(out, "77MiB") {
@@ -219,40 +177,105 @@ func TestUpgradeUnderRebuilds(t *testing.T) {
 // laterKeys matches the keys in the lab's configuration that the first releases do not know.
 var laterKeys = regexp.MustCompile(`(?m)^(scan|repair):\n( .*\n)*|^ +former_primary:.*\n`)
 
-// TestUpgradeOpensStoredState stops all sidecars of an earlier release, and starts this release on their files.
+// TestUpgradeOpensStoredState takes each release that is too old for a rolling upgrade. The upgrade is refused while its
+// sidecars run. Once they are stopped, this release starts on their files, and has all that they stored.
 func TestUpgradeOpensStoredState(t *testing.T) {
 	t.Parallel()
-	for _, commit := range []string{"6f51567", "04993f3"} {
-		t.Run(commit, func(t *testing.T) {
-			c := upWith(t, lab.Options{Engine: lab.MySQL, SidecarConfig: map[string]string{"policy.cooldown": "1s"}})
-			stopAll := func(next string) {
-				for _, n := range c.Nodes {
-					must(t, n.StopSidecar(t.Context()))
-					n.UseResilverBinary(next)
-				}
+	for _, release := range []struct {
+		name, commit, engine string
+		early                bool // it cannot start a lab, and has no cluster-wide settings
+	}{
+		{"0.1", "6f51567", lab.MySQL, true},
+		{"0.2", "04993f3", lab.MySQL, true},
+		{"0.3", "9dedbcf", lab.MariaDB, false},
+		{"0.4", "4dc4ce7d", lab.MySQL, false},
+		{"0.5", "d50a8769", lab.MariaDB, false},
+	} {
+		t.Run(release.name, func(t *testing.T) {
+			old := buildRelease(t, release.commit)
+			options := lab.Options{Engine: release.engine, SidecarConfig: map[string]string{"policy.cooldown": "1s"}}
+			var c *lab.Cluster
+			if release.early {
+				c = upWith(t, options)
+				startAfreshWithEarlyRelease(t, c, old)
+			} else {
+				options.Binary = old
+				c = upWith(t, options)
+				requireExitCode(t, c.Node(1), 0, "config", "set", "scan.max_rate=77MiB")
 			}
-			stopAll(buildRelease(t, commit))
-			for _, n := range c.Nodes {
-				must(t, os.RemoveAll(filepath.Join(n.StateDir(), "raft")))
-				must(t, os.Truncate(n.SidecarLog(), 0))
-				conf, err := os.ReadFile(n.Config)
-				must(t, err)
-				must(t, os.WriteFile(n.Config, laterKeys.ReplaceAll(conf, nil), 0o644))
-				must(t, n.StartSidecar())
-			}
-			injectFault(t, c, c.Node(2), "row-missing")
-			awaitHealed(t, c.Node(2), 1)
-			requireExitCode(t, c.Node(2), 0, "pause", "--node", "db1", "--reason", "racks")
+			db1, db2, db3 := c.Node(1), c.Node(2), c.Node(3)
+			injectFault(t, c, db2, "row-missing")
+			awaitHealed(t, db2, 1)
+			requireExitCode(t, db2, 0, "pause", "--node", "db1", "--reason", "racks")
 			stored := awaitSameConsensusState(t, c, nil)
-			stopAll(binary)
+
+			awaitUpgradeRefusal(t, db1, old, "db2, db3")
+			must(t, db2.StopSidecar(t.Context()))
+			must(t, db3.StopSidecar(t.Context()))
+			awaitUpgradeRefusal(t, db1, old, "")
+			must(t, db1.StopSidecar(t.Context()))
+			awaitUpgradeRefusal(t, db1, old, "")
+
 			for _, n := range c.Nodes {
+				n.UseResilverBinary(binary)
 				must(t, n.StartSidecar())
 			}
-			awaitFormatMigration(t, c)
 			awaitSameConsensusState(t, c, stored)
-			injectFault(t, c, c.Node(2), "row-missing")
-			awaitHealed(t, c.Node(2), 2)
+			awaitUpgradeRefusal(t, db1, binary, "")
+			if _, out := runResilver(t, db3, "config", "scan.max_rate"); !release.early && !strings.Contains(out, "77MiB") {
+				t.Errorf("the cluster-wide setting was lost: %s", out)
+			}
+			must(t, c.WaitRecordedAsPrimary(t.Context(), db1, time.Minute))
+
+			if release.name == "0.3" {
+				renewSupervisor(t, db2)
+			}
+			injectFault(t, c, db2, "row-missing")
+			awaitHealed(t, db2, 2)
 			requireEqualData(t, c)
 		})
 	}
+}
+
+// startAfreshWithEarlyRelease replaces the sidecars with those of 0.1 or 0.2, which form a new Raft cluster.
+func startAfreshWithEarlyRelease(t *testing.T, c *lab.Cluster, program string) {
+	t.Helper()
+	for _, n := range c.Nodes {
+		must(t, n.StopSidecar(t.Context()))
+		n.UseResilverBinary(program)
+	}
+	for _, n := range c.Nodes {
+		must(t, os.RemoveAll(filepath.Join(n.StateDir(), "raft")))
+		must(t, os.Truncate(n.SidecarLog(), 0))
+		conf, err := os.ReadFile(n.Config)
+		must(t, err)
+		must(t, os.WriteFile(n.Config, laterKeys.ReplaceAll(conf, nil), 0o644))
+		must(t, n.StartSidecar())
+	}
+}
+
+// awaitUpgradeRefusal waits until both `resilver install` and the packages find exactly these outdated nodes, as seen
+// from n with the given binary installed. "" means that they allow the upgrade.
+func awaitUpgradeRefusal(t *testing.T, n *lab.Node, installed, nodes string) {
+	t.Helper()
+	cfg, err := config.LoadFile(n.Config)
+	must(t, err)
+	must(t, lab.WaitFor(t.Context(), time.Minute, fmt.Sprintf("the outdated nodes to be %q", nodes), func(ctx context.Context) (bool, string) {
+		var outdated []string
+		for node, protocol := range install.QueryProtocols(ctx, cfg) {
+			if node != n.Name && protocol < state.PreviousProtocol {
+				outdated = append(outdated, node)
+			}
+		}
+		slices.Sort(outdated)
+
+		script := exec.CommandContext(ctx, "sh", "../../../deploy/packages/check-peers.sh", "upgrade")
+		script.Env = append(os.Environ(), "RESILVER_BINARY="+installed, "RESILVER_CONFIG="+n.Config)
+		out, err := script.CombinedOutput()
+		packageAgrees := err == nil
+		if nodes != "" {
+			packageAgrees = err != nil && strings.Contains(string(out), "on "+nodes+" is older")
+		}
+		return packageAgrees && strings.Join(outdated, ", ") == nodes, fmt.Sprintf("install: %v; the package: %v: %s", outdated, err, out)
+	}))
 }
