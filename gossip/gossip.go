@@ -199,7 +199,7 @@ func (g *Gossip) View() state.View {
 		view.Nodes[member.Name] = node
 	}
 
-	g.reports.forEach(time.Now(), func(report state.Report, age time.Duration) {
+	g.reports.forEach(time.Now(), func(report state.Report, age time.Duration, run state.HeardRun) {
 		if isHidden(report.Node) {
 			return
 		}
@@ -207,6 +207,7 @@ func (g *Gossip) View() state.View {
 		node.Report = report
 		node.Age = age
 		node.HasReport = true
+		node.HeardRun = run
 		view.Nodes[report.Node] = node
 	})
 	return view.SeparateArbiters().AfterRoleChange()

@@ -277,7 +277,7 @@ func TestStateExchangePreservesReportAge(t *testing.T) {
 		}
 		delegate{g: g}.MergeRemoteState(all, false)
 		time.Sleep(time.Second)
-		b.forEach(time.Now(), func(rep state.Report, age time.Duration) {
+		b.forEach(time.Now(), func(rep state.Report, age time.Duration, _ state.HeardRun) {
 			if rep.Node != "c" || age != 61*time.Second {
 				t.Errorf("report of %s is %s old", rep.Node, age)
 			}

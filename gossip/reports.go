@@ -43,6 +43,7 @@ func (m *reportMessage) encode() ([]byte, error) { return json.Marshal(m) }
 type receivedReport struct {
 	reportMessage
 	createdAt time.Time // when the node created the report, according to the local clock
+	heardRun  state.HeardRun
 }
 
 // reportStore holds the newest report of each node.
@@ -102,7 +103,7 @@ func (s *reportStore) publish(report state.Report) ([]byte, error) {
 		}
 	}
 
-	s.byNode[s.self] = receivedReport{reportMessage: msg, createdAt: now}
+	s.byNode[s.self] = receivedReport{reportMessage: msg, createdAt: now, heardRun: s.byNode[s.self].heardRun.Next(report.RunID, now)}
 	if len(encoded) > s.maxBroadcastSize {
 		return nil, nil
 	}
@@ -173,7 +174,7 @@ func (s *reportStore) merge(msg reportMessage, now time.Time) mergeResult {
 	if !known && (len(s.byNode) >= maxReports || age >= forgetAfter) {
 		return reportIgnored
 	}
-	s.byNode[node] = receivedReport{reportMessage: msg, createdAt: now.Add(-age)}
+	s.byNode[node] = receivedReport{reportMessage: msg, createdAt: now.Add(-age), heardRun: stored.heardRun.Next(msg.Report.RunID, now)}
 	return reportAccepted
 }
 
@@ -217,8 +218,8 @@ func (s *reportStore) encodeAll(now time.Time) ([]byte, error) {
 	return json.Marshal(messages)
 }
 
-// forEach calls visit with each report and its age. This node's report is passed in full, not as it was broadcast.
-func (s *reportStore) forEach(now time.Time, visit func(report state.Report, age time.Duration)) {
+// forEach calls visit with each report, its age and its node's latest run. This node's report is passed in full, not as it was broadcast.
+func (s *reportStore) forEach(now time.Time, visit func(report state.Report, age time.Duration, run state.HeardRun)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 
@@ -226,7 +227,7 @@ func (s *reportStore) forEach(now time.Time, visit func(report state.Report, age
 		if node == s.self {
 			stored.Report = s.ownReport
 		}
-		visit(stored.Report, max(0, elapsed(stored.createdAt, now)))
+		visit(stored.Report, max(0, elapsed(stored.createdAt, now)), stored.heardRun)
 	}
 }
 

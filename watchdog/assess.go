@@ -93,7 +93,7 @@ func (l *Loop) assessmentInputs(obs state.Observation) state.Inputs {
 	inputs.RepointAfter = p.BrokenFor
 
 	// If this sidecar made mysqld writable again after a restart, that does not count as a promotion.
-	if l.opts.WritableRestoredFor != nil && state.SameStart(l.opts.WritableRestoredFor(), obs.StartedAt) {
+	if l.opts.WritableRestoredFor != nil && l.opts.WritableRestoredFor().Same(obs.Run()) {
 		inputs.Current.MadeWritable = false
 	}
 	inputs.RoleConditions = callOptional(l.opts.RoleConditions)

@@ -54,7 +54,7 @@ func NewLoop(opts LoopOptions) (*Loop, error) {
 	}
 
 	saved := opts.SavedObservation
-	saved.StartedAt = time.Time{} // mysqld may have restarted since
+	saved.RunID, saved.StartedAt = "", time.Time{} // mysqld may have restarted since
 	initial := state.State{Role: state.RoleUnknown}.With(state.Condition{ID: state.NotProbedYet})
 
 	l := &Loop{

@@ -56,9 +56,9 @@ type ReadOnlyEnforcer interface {
 
 // PrimaryConfirmer confirms the primary record with a quorum after mysqld starts; see role.Confirmer.
 type PrimaryConfirmer interface {
-	Confirm(ctx context.Context, tasks *sync.WaitGroup, startedAt time.Time)
+	Confirm(ctx context.Context, tasks *sync.WaitGroup, run state.Run)
 	// Confirmed is called with the loop's lock held.
-	Confirmed(startedAt time.Time) bool
+	Confirmed(run state.Run) bool
 }
 
 // LoopOptions configures a Loop.
@@ -117,9 +117,9 @@ type LoopOptions struct {
 	FirstStart func() state.Condition
 	// NoData reports whether the datadir has not been initialised yet.
 	NoData func() bool
-	// WritableRestoredFor returns the start time of the mysqld that this sidecar made writable again
+	// WritableRestoredFor returns the mysqld that this sidecar made writable again
 	// after a restart. That counts as having started writable, not as a promotion.
-	WritableRestoredFor func() time.Time
+	WritableRestoredFor func() state.Run
 	// VerifiedSeries returns the release series for which a clone has been test-started here. It is
 	// called at startup and after each rebuild.
 	VerifiedSeries func() model.VerifiedSeries

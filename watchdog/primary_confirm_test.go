@@ -49,7 +49,7 @@ func TestPrimaryIsConfirmedAfterAStart(t *testing.T) {
 	}
 	again, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: l.opts.Logger, Policy: l.opts.Policy, Limits: l.opts.Limits,
 		Gatherer: struct{ Gatherer }{}, Remediator: struct{ model.Remediator }{},
-		Enforcer: l.opts.Enforcer, Confirmer: role.NewConfirmer(role.ConfirmerOptions{Consensus: f, Saved: Now, Logger: l.opts.Logger}),
+		Enforcer: l.opts.Enforcer, Confirmer: role.NewConfirmer(role.ConfirmerOptions{Consensus: f, Saved: state.Run{ServerStart: state.StampOf(Now)}, Logger: l.opts.Logger}),
 		SavedObservation: state.Observation{At: Now, Reachable: true, ServerUUID: "uuid-db1", StartedAt: Now}})
 	if err != nil {
 		t.Fatal(err)
@@ -83,7 +83,7 @@ func TestReturnedPrimaryYieldsToManualPromotion(t *testing.T) {
 		want string
 	}{
 		"its own sidecar has made it writable": {func(f *fakeCollaborators) {
-			f.obs.MadeWritable, l.opts.WritableRestoredFor = true, Fixed(f.obs.StartedAt)
+			f.obs.MadeWritable, l.opts.WritableRestoredFor = true, Fixed(f.obs.Run())
 		}, "db2"},
 		"another was made writable":             {func(*fakeCollaborators) {}, "db2"},
 		"one had been writable for long":        {func(f *fakeCollaborators) { Change(f.view, "db2", func(n *state.NodeView) { n.WritableSeconds = 1e6 }) }, ""},

@@ -105,22 +105,15 @@ func (l *Loop) Serving() state.Serving {
 // each start of mysqld, because the local copy of the Raft record may be out of date by then.
 func (l *Loop) confirmPrimary(ctx context.Context, tasks *sync.WaitGroup) {
 	l.mu.Lock()
-	startedAt := l.serverStartLocked()
+	run := l.runLocked()
 	l.mu.Unlock()
 
-	l.opts.Confirmer.Confirm(ctx, tasks, startedAt)
+	l.opts.Confirmer.Confirm(ctx, tasks, run)
 }
 
-// serverStartLocked returns when mysqld started, according to the last successful probe. It is zero if no probe has
-// succeeded since this sidecar started. The start time that the previous sidecar process saved is not used, because it
-// may be outdated: a mysqld that refuses probes, as at max_connections, may have run for months or may have just
-// restarted.
-func (l *Loop) serverStartLocked() time.Time {
-	if l.obs.Reachable {
-		return l.obs.StartedAt
-	}
-	return l.lastReachable.StartedAt
-}
+// runLocked returns the mysqld that answered the last successful probe. It is zero if no probe has succeeded since this
+// sidecar started: a mysqld that refuses probes, as at max_connections, may have run for months or have just restarted.
+func (l *Loop) runLocked() state.Run { return l.lastReachable.Run() }
 
 // staleRecordConditionsLocked returns the reasons why clients must not write to this node, although the local copy of
 // the Raft record names it as the primary. Each is a sign that the copy may be out of date.
@@ -128,7 +121,7 @@ func (l *Loop) staleRecordConditionsLocked(view state.View, cluster model.Consen
 	switch {
 	case cluster.Refused != "":
 		return []state.Condition{{ID: state.Removed}}
-	case !l.opts.Confirmer.Confirmed(l.serverStartLocked()):
+	case !l.opts.Confirmer.Confirmed(l.runLocked()):
 		return []state.Condition{{ID: state.PrimaryUnconfirmed}}
 	}
 	return l.memory.RestartConditions(view, l.obs.At, l.opts.Policy().MaxReportAge)

@@ -78,6 +78,7 @@ func (s *clusterState) carryOverPrimaryFields(next *state.PrimaryRecord, operati
 	case samePrimary:
 		next.Since = current.Since
 		next.PromotedGTIDs = current.PromotedGTIDs
+		next.EarlierRuns = current.EarlierRuns
 		if next.RoleChange == nil && !current.ChangeInProgress() {
 			next.RoleChange = current.RoleChange
 		}

@@ -68,7 +68,9 @@ func TestArbiterGetsNoData(t *testing.T) {
 func TestArbiterOnlyVotes(t *testing.T) {
 	c := newCluster(t, "orders")
 	db1, arbiter := c.openPort("db1"), c.openArbiterPort("arb")
-	arbiter.Handle(Handlers{Renew: func(string, model.LeaseRenewal) (string, error) { return "arb", nil }})
+	arbiter.Handle(Handlers{Renew: func(string, model.LeaseRenewal) (model.LeaseGrant, error) {
+		return model.LeaseGrant{Node: "arb", RunID: "run"}, nil
+	}})
 
 	wantRoutesRefused(t, db1, "arb", slices.Concat(arbiterPaths, votingPaths))
 	if _, err := db1.Client().Tunnel(testContext(t), "arb", "id", 1); !errors.Is(err, model.ErrNoDonor) {
@@ -76,9 +78,9 @@ func TestArbiterOnlyVotes(t *testing.T) {
 	}
 
 	sentAt := time.Now().Truncate(time.Second)
-	repliedAt, err := db1.Client().Renew(testContext(t), "arb", arbiter.Address(), model.LeaseRenewal{})
-	if err != nil || repliedAt.Before(sentAt) || repliedAt.After(time.Now()) {
-		t.Errorf("a renewal that was sent at %v: %v, %v", sentAt, repliedAt, err)
+	grant, err := db1.Client().Renew(testContext(t), "arb", arbiter.Address(), model.LeaseRenewal{})
+	if err != nil || grant.RunID != "run" || grant.At.Before(sentAt) || grant.At.After(time.Now()) {
+		t.Errorf("a renewal that was sent at %v: %v, %v", sentAt, grant, err)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"resilver/watchdog/model"
@@ -140,25 +141,25 @@ func (c *Client) Checksums(ctx context.Context, node string, req model.ChecksumR
 
 // Renew asks the named node to grant a renewal of the primary lease, the primary's time-limited right to accept writes.
 // It takes the node's address, because some callers do not run gossip. A node that grants the renewal responds with its
-// name, which must be the expected one. The result is the time of the response on that node's clock, rounded down to a
-// second.
-func (c *Client) Renew(ctx context.Context, node, address string, renewal model.LeaseRenewal) (time.Time, error) {
+// name, which must be the expected one.
+func (c *Client) Renew(ctx context.Context, node, address string, renewal model.LeaseRenewal) (model.LeaseGrant, error) {
 	body, err := json.Marshal(renewal)
 	if err != nil {
-		return time.Time{}, err
+		return model.LeaseGrant{}, err
 	}
 
-	grantedBy, header, err := c.doWithHeader(ctx, c.byAddr, http.MethodPost, address, renewPath, body)
+	// Release 0.6 ignores the query, and responds with only its name.
+	response, header, err := c.doWithHeader(ctx, c.byAddr, http.MethodPost, address, renewPath+"?"+withRun, body)
 	if err != nil {
-		return time.Time{}, err
+		return model.LeaseGrant{}, err
 	}
-	if string(grantedBy) != node {
-		return time.Time{}, fmt.Errorf("a different node responds at %s", address)
+	grantedBy, run, _ := strings.Cut(string(response), "\n")
+	if grantedBy != node {
+		return model.LeaseGrant{}, fmt.Errorf("a different node responds at %s", address)
 	}
 
-	// Every release sends this header. Without it the time is zero, and the renewal is still granted.
-	repliedAt, _ := http.ParseTime(header.Get("Date"))
-	return repliedAt, nil
+	repliedAt, _ := http.ParseTime(header.Get("Date")) // without it the renewal is still granted
+	return model.LeaseGrant{Node: node, RunID: state.RunID(run), At: repliedAt}, nil
 }
 
 // remotePeer implements [model.Peer] and [model.Restarter] by sending each call to another node's sidecar.

@@ -58,6 +58,9 @@ func responseLimits(path string) (timeout time.Duration, maxBytes int64) {
 	return responseTimeout, maxResponseBytes
 }
 
+// withRun is the query of a renewal whose sender accepts the voter's run in a second line of the response.
+const withRun = "with=run"
+
 // rpcHandler serves one route. A []byte response is sent unchanged, and any other is encoded as JSON.
 type rpcHandler func(ctx context.Context, h *Handlers, r *http.Request) (any, error)
 
@@ -150,11 +153,15 @@ var routes = map[string]rpcHandler{
 		func(ctx context.Context, h *Handlers, _ string, req model.SemiSyncRequest) (any, error) {
 			return h.Peer.SemiSyncStatus(ctx, req)
 		}),
-	"POST " + renewPath: withJSONRequest(
-		func(_ context.Context, h *Handlers, caller string, req model.LeaseRenewal) (any, error) {
-			node, err := h.Renew(caller, req)
-			return []byte(node), err
-		}),
+	"POST " + renewPath: func(ctx context.Context, h *Handlers, r *http.Request) (any, error) {
+		return withJSONRequest(func(_ context.Context, h *Handlers, caller string, req model.LeaseRenewal) (any, error) {
+			grant, err := h.Renew(caller, req)
+			if r.URL.RawQuery == withRun {
+				return []byte(grant.Node + "\n" + string(grant.RunID)), err
+			}
+			return []byte(grant.Node), err
+		})(ctx, h, r)
+	},
 
 	// `resilver restart`.
 	"POST " + restartCheckPath: withJSONRequest(

@@ -67,8 +67,8 @@ type Handlers struct {
 	Voter model.Voter
 	// Restarter restarts this node's mysqld.
 	Restarter model.Restarter
-	// Renew grants a renewal of the primary lease, and returns this node's name.
-	Renew func(caller string, renewal model.LeaseRenewal) (node string, err error)
+	// Renew grants a renewal of the primary lease.
+	Renew func(caller string, renewal model.LeaseRenewal) (model.LeaseGrant, error)
 
 	// Tunnel accepts a request for a tunnel to this node's mysqld, or refuses it with an error. The returned function
 	// is called with the open tunnel, and closes it. Its context is cancelled when the port closes, and its error is

@@ -21,6 +21,7 @@ type Acceptance struct {
 type AcceptedPosition struct {
 	At         state.Stamp `json:"at"`
 	ServerUUID string      `json:"server"`
+	RunID      state.RunID `json:"run,omitempty" api:"-"`
 	StartedAt  state.Stamp `json:"started"`
 	Executed   string      `json:"executed"`
 	// ServerID and Replicated are needed on MariaDB to tell whether another node's GTIDs are older history or have
@@ -92,10 +93,9 @@ func (a *Acceptance) StillRuns(server *state.Observation) bool {
 	return a != nil && a.Position.StillRuns(server)
 }
 
-// StillRuns reports whether server is the same mysqld process whose position p records: it has the same UUID and start
-// time.
+// StillRuns reports whether server is the same mysqld process whose position p records.
 func (p AcceptedPosition) StillRuns(server *state.Observation) bool {
-	return p.ServerUUID == server.ServerUUID && state.SameStart(p.StartedAt.Time, server.StartedAt)
+	return p.ServerUUID == server.ServerUUID && server.Run().Same(state.Run{RunID: p.RunID, ServerStart: p.StartedAt})
 }
 
 // DivergenceOf returns which of the node's transactions are to be discarded. They are discarded because an operator has

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"resilver/watchdog/gtidset"
 	"resilver/watchdog/state"
 )
 
@@ -50,13 +51,35 @@ type LastSeen struct {
 	Executed     string        `json:"executed"`
 	Replicated   string        `json:"replicated,omitempty"`
 	ServerID     uint32        `json:"server_id"`
-	// GTIDsReadAt is when Executed was read, on each replica's own clock. Unlike Ago, it stays
-	// true if the message is delayed. Releases before 0.6 neither send nor forward it.
+	// EarlierRuns had begun before Executed was read. So Executed has all that their nodes acknowledged in runs before
+	// those.
+	EarlierRuns state.NodeRuns `json:"earlier_runs,omitzero"`
+	// GTIDsReadAt is when Executed was read, on each replica's own clock. Release 0.6 uses it in place of EarlierRuns.
 	GTIDsReadAt state.NodeTimes `json:"gtids_read_at,omitempty"`
 	// SemiSyncActive means that no commit could bypass semi-sync: it was on, or the server was read-only.
 	SemiSyncActive bool `json:"awaits"`
 	// AckWait is the longest that a commit may have been waiting by then.
 	AckWait time.Duration `json:"stuck,omitempty"`
+}
+
+// RunsBefore returns runs that had begun before the primary had the given GTIDs, as far as s shows that. It does if they
+// include those of s, whenever they were read. s may be nil.
+func (s *LastSeen) RunsBefore(gtids string) state.NodeRuns {
+	if s == nil {
+		return nil
+	}
+	if included, err := gtidset.Subset(s.Executed, gtids); err != nil || !included {
+		return nil
+	}
+	return s.EarlierRuns
+}
+
+// LeaseGrant is a voter's reply to a [LeaseRenewal].
+type LeaseGrant struct {
+	Node  string
+	RunID state.RunID // of its mysqld; empty if unknown
+	// At is the time on its clock, rounded down to a second; see [LastSeen.GTIDsReadAt].
+	At time.Time
 }
 
 // ProbeReply is what a connection to the primary's SQL port has shown.
@@ -91,6 +114,8 @@ type Liveness struct {
 	// ProbeReply is the result of the last direct probe since the last renewal.
 	ProbeReply ProbeReply `json:"probe_reply,omitempty"`
 	Last       *LastSeen  `json:"last,omitempty"`
+	// ProtectedFor is how long this sidecar has seen the record say that semi-sync protects commits.
+	ProtectedFor time.Duration `json:"protected_for,omitempty"`
 	// Shutdown comes from the last renewal.
 	Shutdown Shutdown `json:"shutdown,omitempty"`
 }

@@ -45,8 +45,8 @@ type PeerState struct {
 
 // AccountVersion changes when a server may accept a login that it has refused. The zero value is unknown.
 type AccountVersion struct {
-	ServerStart time.Time `json:"server_start"` // a restart resets the count of failed logins
-	Digest      string    `json:"digest"`       // of the account's rows in the grant tables
+	state.Run        // a restart resets the count of failed logins
+	Digest    string `json:"digest"` // of the account's rows in the grant tables
 }
 
 // IsKnown reports whether the server's sidecar has answered.
@@ -54,7 +54,7 @@ func (v AccountVersion) IsKnown() bool { return v.Digest != "" }
 
 // Equal reports whether the server has neither restarted nor changed the account in between.
 func (v AccountVersion) Equal(other AccountVersion) bool {
-	return v.Digest == other.Digest && state.SameStart(v.ServerStart, other.ServerStart)
+	return v.Digest == other.Digest && v.Same(other.Run)
 }
 
 // State converts a node's answer to a direct query into a [state.State], which has its role and faults. name is that

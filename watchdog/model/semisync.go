@@ -31,8 +31,8 @@ type SemiSyncRequest struct {
 type SemiSyncStatus struct {
 	// Epoch identifies the record on which the node acted before it probed its server.
 	Epoch uint64 `json:"epoch"`
-	// ServerStart is when mysqld started; zero if it does not respond.
-	ServerStart state.Stamp `json:"server_start,omitzero"`
+	// Run is zero if mysqld does not respond.
+	state.Run
 	// Exited means that no mysqld process is running, or only a new one that does not accept connections yet.
 	Exited bool `json:"exited,omitempty"`
 	// Off means that the server cannot acknowledge until its sidecar enables that.

@@ -16,6 +16,7 @@ import (
 
 	"resilver/config/secret"
 	"resilver/watchdog/series"
+	"resilver/watchdog/state"
 	"resilver/watchdog/sys/unixhttp"
 )
 
@@ -133,6 +134,7 @@ type connIdentity struct {
 	socket  *socketConn
 	id      uint64 // CONNECTION_ID(); 0 until identify has read it
 	version version
+	runID   state.RunID
 	// connectedAt is when the connection's login began.
 	connectedAt time.Time
 }
@@ -187,6 +189,10 @@ func (s *Server) identify(ctx context.Context, conn *sql.Conn) (connIdentity, er
 		return connIdentity{}, err
 	}
 
+	// The next statement shows that the process has not exited meanwhile, and so left its pid to another.
+	if identity.runID, err = readRunID(ctx, conn, identity.socket.listenerPID); err != nil {
+		return connIdentity{}, err
+	}
 	if err := configureSession(ctx, conn, identity.version); err != nil {
 		return connIdentity{}, err
 	}

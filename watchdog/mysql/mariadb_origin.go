@@ -26,7 +26,7 @@ type readOnlyOrigin struct {
 
 	mu          sync.Mutex
 	busySince   time.Time
-	startedAt   time.Time // of the mysqld that the remaining fields describe; zero if there is none
+	run         state.Run // the mysqld that the remaining fields describe; zero if there is none
 	readOnly    bool
 	byStatement bool
 }
@@ -95,16 +95,16 @@ func shouldRetryWithoutDiskAccess(err error) bool {
 func (o *readOnlyOrigin) hasLastResult() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return !o.startedAt.IsZero()
+	return o.run.Known()
 }
 
-// remember stores a probe's values of read_only and of mysqld's start time. It also stores byStatement, which is true
+// remember stores a probe's value of read_only, and which mysqld has answered. It also stores byStatement, which is true
 // if read_only was set by a statement and not by an option file. The recall method uses these values if a later probe
 // cannot ask the server how read_only was set.
 func (o *readOnlyOrigin) remember(obs *state.Observation, byStatement bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.startedAt = obs.StartedAt
+	o.run = obs.Run()
 	o.readOnly = obs.ReadOnly
 	o.byStatement = byStatement
 }
@@ -116,7 +116,7 @@ func (o *readOnlyOrigin) remember(obs *state.Observation, byStatement bool) {
 func (o *readOnlyOrigin) recall(obs *state.Observation) (byStatement, known bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.startedAt.IsZero() || !state.SameStart(o.startedAt, obs.StartedAt) {
+	if !o.run.Known() || !o.run.Same(obs.Run()) {
 		return false, false
 	}
 	o.byStatement = o.byStatement || o.readOnly != obs.ReadOnly

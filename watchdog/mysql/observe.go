@@ -72,6 +72,7 @@ func (s *Server) observe(ctx context.Context, obs *state.Observation) error {
 	}
 	defer ss.release()
 
+	obs.RunID = ss.runID
 	obs.Flavor = ss.version.flavor
 	obs.Version = ss.version.text
 	obs.VersionNumber = ss.version.number

@@ -25,13 +25,12 @@ type plugin struct {
 
 // pluginVersion changes whenever the list of plugins may change.
 type pluginVersion struct {
-	pid         int
-	serverStart time.Time
-	changes     int // the number of INSTALL PLUGIN and UNINSTALL PLUGIN statements
+	run     state.Run
+	changes int // the number of INSTALL PLUGIN and UNINSTALL PLUGIN statements
 }
 
 func (v pluginVersion) equal(other pluginVersion) bool {
-	return v.pid == other.pid && state.SameStart(v.serverStart, other.serverStart) && v.changes == other.changes
+	return v.run.Same(other.run) && v.changes == other.changes
 }
 
 // pluginList is the result of listing the plugins.
@@ -89,10 +88,10 @@ func (ss *session) readPluginVersion(ctx context.Context) (pluginVersion, error)
 		return pluginVersion{}, err
 	}
 
-	version := pluginVersion{pid: ss.socket.listenerPID}
+	version := pluginVersion{run: state.Run{RunID: ss.runID}}
 	for _, r := range rows {
 		if r.text("Variable_name") == "Uptime" {
-			version.serverStart = time.Now().Add(-r.uptime("Value"))
+			version.run.ServerStart = state.StampOf(time.Now().Add(-r.uptime("Value")))
 		} else {
 			version.changes += r.int("Value")
 		}

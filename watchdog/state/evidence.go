@@ -18,7 +18,7 @@ type evidence struct {
 func (e evidence) next(last, obs *Observation) evidence {
 	if obs.Reachable {
 		e.lastProbeOutdated = false
-		if SameStart(last.StartedAt, obs.StartedAt) && last.Executed != obs.Executed {
+		if last.Run().Same(obs.Run()) && last.Executed != obs.Executed {
 			e.committedAt = obs.At
 		}
 		return e

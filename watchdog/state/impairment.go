@@ -136,7 +136,9 @@ type StepDownServer struct {
 	Committed string `json:"committed"`
 	// CommittedOlderBy is set if Committed is an earlier reading, because the last one included commits that still waited.
 	CommittedOlderBy time.Duration `json:"committed_older_by,omitempty"`
-	// ReadAt is when Committed was read, on each replica's own clock; nil if unknown.
+	// EarlierRuns had begun before Committed was read.
+	EarlierRuns NodeRuns `json:"earlier_runs,omitzero"`
+	// ReadAt is when Committed was read, on each replica's own clock; nil if unknown. It stands in for a missing RunID.
 	ReadAt NodeTimes `json:"read_at,omitempty"`
 	// Final is the position after which no client can have received an OK; nil if that is unknown. It may include
 	// commits that fencing has completed without an OK.

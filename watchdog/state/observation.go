@@ -104,7 +104,9 @@ type Observation struct {
 	Address       string // host:port at which the server expects replicas to reach it
 	BindAddress   string // its bind_address
 	Datadir       string
-	StartedAt     time.Time
+	RunID         RunID `json:",omitempty"`
+	// StartedAt is by the wall clock as it was at the start. Use [Observation.Run] to recognise a process.
+	StartedAt time.Time
 	// LoadingBufferPool is true while InnoDB loads the pages that a buffer pool dump lists.
 	LoadingBufferPool bool `json:"-"`
 

@@ -20,6 +20,8 @@ type PrimaryRecord struct {
 	Epoch uint64 `json:"index"`
 	// PromotedGTIDs is what the server had when it became the primary; empty from older releases.
 	PromotedGTIDs string `json:"promoted_at,omitempty" api:"-"`
+	// EarlierRuns had begun before resilver promoted this server.
+	EarlierRuns NodeRuns `json:"earlier_runs,omitempty" api:"-"`
 	// RoleChange is the role change that is in progress or that made this server the primary, if any.
 	RoleChange *RoleChange `json:"switch,omitempty"`
 	// Lease is nil unless automatic failover is active. With a lease, external promotions do not change the

@@ -72,15 +72,12 @@ func (p *promotion) gainedReplica(obs *Observation) bool {
 // uptime is the timeline of the current mysqld process. If two servers are writable, it shows whether one was
 // made writable while the other was down, which distinguishes a promotion from maintenance.
 type uptime struct {
+	run          Run
 	started      time.Time
 	previousStop time.Time // start of the preceding downtime; zero if unknown
 	madeWritable time.Time // zero unless a statement made the server writable
 	downSince    time.Time // zero while the server is up
 }
-
-// SameStart reports whether two start times belong to the same mysqld process. They vary slightly, because
-// uptime is counted in whole seconds.
-func SameStart(a, b time.Time) bool { return a.Sub(b).Abs() <= 2*time.Second }
 
 // next returns u updated with the probe obs. u tracks when mysqld stopped, started and was made writable. The parameter
 // last is the previous successful probe. A period without probes counts as downtime only if the host booted during it,
@@ -94,13 +91,13 @@ func (u uptime) next(last, obs *Observation, bootedAt time.Time) uptime {
 	}
 
 	firstProbe := u.started.IsZero() // of this sidecar process
-	if !SameStart(obs.StartedAt, u.started) {
+	if !obs.Run().Same(u.run) {
 		stoppedAt := u.downSince
 		if firstProbe && !last.At.IsZero() && last.At.Before(bootedAt) {
 			stoppedAt = last.At
 		}
 
-		u = uptime{started: obs.StartedAt}
+		u = uptime{run: obs.Run(), started: obs.StartedAt}
 		if stoppedAt.Before(obs.StartedAt) {
 			u.previousStop = stoppedAt
 		}

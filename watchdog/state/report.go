@@ -32,6 +32,7 @@ type Report struct {
 
 	SQLAddress string `json:"sql,omitempty"` // host:port of its mysqld
 	ServerUUID string `json:"uuid,omitempty"`
+	RunID      RunID  `json:"run,omitempty"` // empty while probes fail
 	// The source fields are empty unless the node has exactly one channel.
 	SourceAddress string `json:"source,omitempty"`
 	SourceUUID    string `json:"source_uuid,omitempty"`
@@ -153,6 +154,7 @@ func (m *Memory) Report(s State, progress *Progress, obs, last Observation, now 
 		ServerUUID: lastKnown.ServerUUID,
 		Channels:   len(lastKnown.Sources),
 
+		RunID:     obs.RunID,
 		Writable:  obs.Writable(),
 		Promoted:  m.promotion.promoted,
 		Offline:   obs.OfflineMode,

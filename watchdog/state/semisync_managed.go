@@ -39,9 +39,9 @@ type Acknowledger struct {
 	Node string `json:"node"`
 	// Leaving tells the node to stop acknowledging. A failover needs it until it has been removed.
 	Leaving bool `json:"leaving,omitempty"`
-	// ServerStart identifies the mysqld process whose relay log holds what the node has acknowledged. It is zero if
-	// the relay log cannot be relied on, as during a repair.
-	ServerStart Stamp `json:"server_start,omitzero"`
+	// Run is the mysqld process whose relay log holds what the node has acknowledged. It is zero if the relay log cannot
+	// be relied on, as during a repair.
+	Run
 }
 
 // ManagedSemiSync returns the semi-sync record, or nil if resilver does not manage semi-sync. p may be nil.
@@ -99,16 +99,14 @@ func (m *ManagedSemiSync) MustAcknowledge(node string) bool {
 }
 
 // ReliesOnRelayLog reports whether the node's relay log must be kept, because it may have the only copy of an
-// acknowledged commit outside the primary. The node must be listed as a replica that acknowledges semi-sync commits,
-// and one of two fields must be set in its entry. Leaving means that it has been told to stop acknowledging commits,
-// but a failover still needs it. ServerStart identifies the mysqld process whose relay log holds the acknowledged
-// commits. m may be nil.
+// acknowledged commit outside the primary. That is so while its entry names a process, and until a leaving node has been
+// removed. m may be nil.
 func (m *ManagedSemiSync) ReliesOnRelayLog(node string) bool {
 	if m == nil {
 		return false
 	}
 	entry := m.Find(node)
-	return entry != nil && (entry.Leaving || !entry.ServerStart.IsZero())
+	return entry != nil && (entry.Leaving || entry.Known())
 }
 
 // Clone returns a copy that may be modified.

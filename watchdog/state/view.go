@@ -29,6 +29,7 @@ type NodeView struct {
 	// Protocol tells the release of the node's sidecar; see [CurrentProtocol]. It is 0 if gossip has never seen the
 	// node alive.
 	Protocol int
+	HeardRun HeardRun // outlasts the reports that name it
 }
 
 // Fresh reports whether the node is alive in gossip and its report is no older than maxAge.
@@ -81,4 +82,14 @@ func (v View) SeparateArbiters() View {
 		delete(v.Nodes, name)
 	}
 	return v
+}
+
+// AllOfThisRelease reports whether every sidecar that is alive runs the same release as this one.
+func (v View) AllOfThisRelease() bool {
+	for _, n := range v.Members() {
+		if n.Alive && n.Protocol != CurrentProtocol {
+			return false
+		}
+	}
+	return true
 }

@@ -26,8 +26,8 @@ type exceptionWatcher struct {
 
 type exceptionReading struct {
 	state.Exceptions
-	filters     mysql.BinlogFilters
-	serverStart time.Time // of the mysqld that has these filters
+	filters mysql.BinlogFilters
+	run     state.Run // the mysqld that has these filters
 }
 
 // run periodically asks mysqld which schemas are not written to the binary log, and which routines bypass read_only. It
@@ -67,20 +67,20 @@ func (w *exceptionWatcher) Read(ctx context.Context) state.Exceptions {
 		return w.Last()
 	}
 
-	if err := w.refresh(ctx, obs.StartedAt); err != nil && ctx.Err() == nil {
+	if err := w.refresh(ctx, obs.Run()); err != nil && ctx.Err() == nil {
 		w.sidecar.opts.Logger.Warn("cannot check for unlogged schemas and for routines that bypass read_only", "error", err)
 	}
 	return w.Last()
 }
 
 // refresh queries the server for its unlogged schemas and the routines that bypass read_only, and caches the result. It
-// reads the binary log filters only once per mysqld process, which serverStart identifies.
-func (w *exceptionWatcher) refresh(ctx context.Context, serverStart time.Time) (err error) {
+// reads the binary log filters only once per mysqld process.
+func (w *exceptionWatcher) refresh(ctx context.Context, run state.Run) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, exceptionsTimeout)
 	defer cancel()
 
-	next := exceptionReading{serverStart: serverStart}
-	if last := w.last.Load(); last != nil && state.SameStart(last.serverStart, serverStart) {
+	next := exceptionReading{run: run}
+	if last := w.last.Load(); last != nil && last.run.Same(run) {
 		next.filters = last.filters
 	} else if next.filters, err = w.sidecar.server.BinlogFilters(ctx); err != nil {
 		return err

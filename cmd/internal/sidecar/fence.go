@@ -16,6 +16,7 @@ import (
 	"resilver/healing/node/service"
 	"resilver/healing/topology/fence"
 	"resilver/watchdog/admin"
+	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/proc"
@@ -28,6 +29,14 @@ type fenceTarget struct {
 	*peer.Client
 	// lastObservation returns the watchdog's latest probe. It is nil in the standby fence process.
 	lastObservation func() state.Observation
+	cluster         model.Cluster // nil in the standby fence process
+}
+
+func (f fenceTarget) View() state.View {
+	if f.cluster == nil {
+		return state.View{}
+	}
+	return f.cluster.View()
 }
 
 // maxFenceObservationAge is how long the lease holder may reuse a probe of the watchdog.
@@ -78,7 +87,7 @@ func (s *Sidecar) buildFence() error {
 
 	s.skippedAcks = &fence.SkippedAcks{Store: files, ReadCounters: s.server.CommitCounters}
 	s.leaseHolder = fence.NewLeaseHolder(fence.Options{
-		Node:        fenceTarget{Server: s.server, Client: s.peerPort.Client(), lastObservation: s.lastObservation},
+		Node:        fenceTarget{Server: s.server, Client: s.peerPort.Client(), lastObservation: s.lastObservation, cluster: s.gossip},
 		Store:       store,
 		DrainMark:   store,
 		SkippedAcks: s.skippedAcks,

@@ -46,7 +46,7 @@ func (s *Sidecar) handleAccountVersion(ctx context.Context, user string) (model.
 		return model.AccountVersion{}, errors.New("mysqld is unreachable")
 	}
 	digest, err := s.server.AccountDigest(ctx, user)
-	return model.AccountVersion{ServerStart: obs.StartedAt, Digest: digest}, err
+	return model.AccountVersion{Run: obs.Run(), Digest: digest}, err
 }
 
 // handleLoginTest tests whether this node could replicate from the caller's server.

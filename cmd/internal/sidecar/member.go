@@ -378,9 +378,10 @@ func (s *member) currentConfig() *config.Config {
 	return c
 }
 
-// handleLeaseRenewal votes on a request to renew the primary lease, and returns this node's name as the voter.
-func (s *member) handleLeaseRenewal(caller string, r model.LeaseRenewal) (string, error) {
-	return s.cfg.Node.Name, s.leaseVoter.Renew(caller, r)
+// handleLeaseRenewal votes on a request to renew the primary lease.
+func (s *member) handleLeaseRenewal(caller string, r model.LeaseRenewal) (model.LeaseGrant, error) {
+	self := s.cfg.Node.Name
+	return model.LeaseGrant{Node: self, RunID: s.gossip.View().Nodes[self].RunID}, s.leaseVoter.Renew(caller, r)
 }
 
 // onStop registers the function cleanup to be called when the sidecar stops. The name identifies it in errors.

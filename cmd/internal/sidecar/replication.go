@@ -60,11 +60,11 @@ const (
 type replicaStartReader struct {
 	sidecar *Sidecar
 
-	mu          sync.Mutex
-	reading     bool
-	failedAt    time.Time
-	serverStart time.Time // identifies the mysqld that result describes
-	result      mysql.ReplicaStart
+	mu       sync.Mutex
+	reading  bool
+	failedAt time.Time
+	run      state.Run // the mysqld that result describes
+	result   mysql.ReplicaStart
 }
 
 // cached returns whether the observed mysqld starts replication automatically. It returns the zero value until the
@@ -78,7 +78,7 @@ func (r *replicaStartReader) cached(obs state.Observation) mysql.ReplicaStart {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if state.SameStart(r.serverStart, obs.StartedAt) {
+	if r.run.Same(obs.Run()) {
 		return r.result
 	}
 	if !r.reading && time.Since(r.failedAt) > replicaStartRetryDelay {
@@ -104,6 +104,6 @@ func (r *replicaStartReader) read(obs state.Observation) {
 		r.sidecar.opts.Logger.Debug("cannot determine whether replication starts with mysqld", "error", err)
 		return
 	}
-	r.serverStart = obs.StartedAt
+	r.run = obs.Run()
 	r.result = result
 }

@@ -29,12 +29,12 @@ import (
 func (s *Sidecar) buildRole() error {
 	triggerProbe := func() { s.loop.TriggerProbe() }
 
-	// A sidecar that restarts without a quorum relies on the start time of the mysqld for which one confirmed the primary.
-	confirmed := statedir.Open[state.Stamp](s.files, statedir.ConfirmedFile)
+	// A sidecar that restarts without a quorum relies on an earlier confirmation for the same mysqld.
+	confirmed := statedir.Open[role.Confirmation](s.files, statedir.ConfirmedFile)
 	s.confirmer = role.NewConfirmer(role.ConfirmerOptions{
 		Consensus: s.raft,
-		Saved:     confirmed.Get().Time,
-		Save:      func(startedAt time.Time) { confirmed.Set(state.StampOf(startedAt)) },
+		Saved:     confirmed.Get().Run,
+		Save:      confirmed.Set,
 		Logger:    s.opts.Logger,
 	})
 
@@ -259,13 +259,13 @@ func (s *Sidecar) notifyRole(obs state.Observation, serving *state.Serving) {
 	}
 
 	if len(s.cfg.Node.OnRole) > 0 {
-		startedAt := serving.Observation.StartedAt
+		run := serving.Observation.Run()
 		s.roleHook.Notify(role.HookInput{
 			Node:            s.cfg.Node.Name,
 			Record:          serving.View.Primary,
-			WritablePrimary: serving.WhyNotPrimary() == "" && !startedAt.IsZero(),
+			WritablePrimary: serving.WhyNotPrimary() == "" && run.Known(),
 			Fenced:          s.leaseHolder.Fenced() && !obs.Writable(),
-			Started:         startedAt,
+			Run:             run,
 		})
 	}
 }

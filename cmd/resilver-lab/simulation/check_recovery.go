@@ -152,7 +152,7 @@ func (c *Cluster) checkData() {
 // checkLossIsReported checks that no acknowledged write is gone while the status denies it.
 func (c *Cluster) checkLossIsReported() {
 	primary := c.Primary()
-	lost := slices.IndexFunc(c.clients.writes, func(w write) bool { return !primary.server.HasRow(w.id) && w.mayBeLost != hiddenRestart })
+	lost := slices.IndexFunc(c.clients.writes, func(w write) bool { return !primary.server.HasRow(w.id) })
 	if lost < 0 {
 		return
 	}

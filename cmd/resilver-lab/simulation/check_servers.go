@@ -3,7 +3,6 @@
 package simulation
 
 import (
-	"slices"
 	"strings"
 	"time"
 
@@ -38,22 +37,15 @@ type serverHistory struct {
 	// mayAcknowledgeLate is set while docs/semi-sync.md allows it to acknowledge the commits of a former primary.
 	mayAcknowledgeLate bool
 
-	starts []serverStart
-
 	lastStatementAt  time.Time
 	statementsAtOnce int
 
+	serverStartedAt          time.Time
 	beforeStatement          mysqlsim.State // before the sidecar's current statement
 	sidecarStartedReceiverAt time.Time      // zero if the I/O thread is stopped, or somebody else has started it
 	sidecarStarts            int
 	refusals                 map[*Node]int // refused logins of its sidecar, by server
 	refusesAccount           bool          // its server has refused the last login of the replication account
-}
-
-// serverStart is when a mysqld has started, by a clock that was wrong by offset.
-type serverStart struct {
-	at     time.Time
-	offset time.Duration
 }
 
 // watch runs the periodic checks until the run ends.
@@ -73,26 +65,13 @@ func (c *Cluster) watch() {
 func (n *Node) serverStarted() {
 	n.c.trace.add(n.Name, "mysqld accepts connections")
 	n.intent.forgetRuntimeSettings()
+	n.serverStartedAt = machine.Now()
 	n.wasWritable = false
 	n.mayAcknowledgeLate = true
 	n.sidecarStartedReceiverAt = time.Time{}
 	n.allowLoginsAgain()
-	n.noteStartTime()
 	n.checkDatadir()
 	n.checkServer()
-}
-
-// hiddenRestart is the one exception of docs/semi-sync.md that the status cannot report.
-const hiddenRestart = "a wrong clock gives a mysqld the start time of an earlier one"
-
-// noteStartTime applies the exception hiddenRestart.
-func (n *Node) noteStartTime() {
-	const tolerance = 3 * time.Second // that of resilver, and the rounding of Uptime
-	start := serverStart{machine.Now().Add(n.ClockOffset()), n.ClockOffset()}
-	if slices.ContainsFunc(n.starts, func(s serverStart) bool { return s.offset != start.offset && s.at.Sub(start.at).Abs() <= tolerance }) {
-		n.c.excuseLoss(hiddenRestart)
-	}
-	n.starts = append(n.starts, start)
 }
 
 func (n *Node) checkServer() {

@@ -178,6 +178,34 @@ func TestRestartedReplicaBlocksLosslessFailover(t *testing.T) {
 	})
 }
 
+func TestWrongClockDoesNotHideTheRestartOfAReplica(t *testing.T) {
+	for _, semiSync := range []SemiSync{OptionFiles, Managed} {
+		setup := failoverSetup("", semiSync)
+		setup.Options = append(setup.Options, "relay_log_recovery=ON")
+		t.Run(fmt.Sprint(semiSync), func(t *testing.T) {
+			onBothEngines(t, setup, func(c *Cluster) {
+				db1, db2, db3 := c.firstThree()
+				killedAt := machine.Now()
+				db2.KillServer(time.Second)
+				c.Sleep(time.Minute)
+				c.AwaitHealthy()
+
+				db3.CutReplication(db1, 30*time.Second)
+				c.StallAppliers(time.Minute, db2)
+				c.Sleep(time.Second)
+
+				db1.PowerCycle(40 * time.Second)
+				db2.SetClockOffset(killedAt.Sub(machine.Now())) // mysqld gets its former start time
+				db2.KillServer(time.Second)
+				c.Sleep(5 * time.Second)
+				db2.SetClockOffset(0)
+				c.ExpectNoWritable(35*time.Second, db2, db3)
+				c.expectPrimary(c.AwaitHealthy(), db1)
+			})
+		})
+	}
+}
+
 func TestEarlierRestartOfAReplicaDoesNotBlockFailover(t *testing.T) {
 	onBothEngines(t, failoverSetup("", OptionFiles), func(c *Cluster) {
 		db1, db2, _ := c.firstThree()

@@ -100,9 +100,18 @@ func (s *schedule) congest(n *Node, d time.Duration) {
 	n.Delay(n.Others(), peerPort, s.between(3*time.Second, 10*time.Second).Round(time.Millisecond), d)
 }
 
+// maxClockStep keeps the certificates valid.
+const maxClockStep = certificateAge - time.Hour
+
 // stepClock makes a host's clock wrong, until NTP sets it right.
 func (s *schedule) stepClock(n *Node, d time.Duration) {
 	offset := pick(s.rand, 3*time.Second, 40*time.Second, time.Hour, 3*24*time.Hour) * pick[time.Duration](s.rand, -1, 1)
+	switch s.rand.IntN(4) {
+	case 0:
+		offset = s.between(0, 2*maxClockStep).Round(time.Millisecond) - maxClockStep
+	case 1:
+		offset = n.serverStartedAt.Sub(machine.Now()) // a mysqld that starts now gets the start time of the last one
+	}
 	if s.Replicas[s.Nodes[len(s.Nodes)-1].Name].Delay > 0 {
 		offset = max(-time.Minute, min(offset, time.Minute)) // the servers would add it to the delay
 	}

@@ -226,14 +226,15 @@ func (a *Archiver) open(ctx context.Context, cfg config.Backup, self state.Obser
 
 // keyStoreReading is the answer of one mysqld process to [Server.KeyStore].
 type keyStoreReading struct {
-	name                string
-	serverStart, readAt time.Time
+	name   string
+	run    state.Run
+	readAt time.Time
 }
 
 // loadedKeyStore asks only now and then, because a MySQL without a keyring logs a warning each time. A key store is normally
 // loaded at the server's start.
 func (a *Archiver) loadedKeyStore(ctx context.Context, self state.Observation) (string, error) {
-	if last := a.keyStore; time.Since(last.readAt) < time.Hour && state.SameStart(last.serverStart, self.StartedAt) {
+	if last := a.keyStore; time.Since(last.readAt) < time.Hour && last.run.Same(self.Run()) {
 		return last.name, nil
 	}
 
@@ -241,7 +242,7 @@ func (a *Archiver) loadedKeyStore(ctx context.Context, self state.Observation) (
 	defer cancel()
 	name, err := a.opts.Server.KeyStore(ctx)
 	if err == nil {
-		a.keyStore = keyStoreReading{name: name, serverStart: self.StartedAt, readAt: time.Now()}
+		a.keyStore = keyStoreReading{name: name, run: self.Run(), readAt: time.Now()}
 	}
 	return name, err
 }

@@ -33,6 +33,7 @@ type Crash struct {
 // checkedRun describes a run of the server, from one start to the next, that the CrashDetector has checked.
 type checkedRun struct {
 	DataID     string      `json:"data"`
+	RunID      state.RunID `json:"run,omitempty"`
 	Started    state.Stamp `json:"started"`
 	BootID     string      `json:"boot"` // the kernel's boot id
 	Log        string      `json:"log"`  // the newest binary log at the time of the check; see binlog.Logs.Newest
@@ -76,7 +77,7 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 	defer d.checking.Unlock()
 
 	previous := d.record.Get().Run
-	if state.SameStart(previous.Started.Time, obs.StartedAt) && previous.BootID == proc.BootID() {
+	if obs.Run().Same(state.Run{RunID: previous.RunID, ServerStart: previous.Started}) && previous.BootID == proc.BootID() {
 		d.refreshDurability(obs)
 		if obs.Writable() {
 			d.record.Update(func(r *crashRecord) { r.Intact = true })
@@ -93,7 +94,7 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 		return err
 	}
 	logs := binlog.LogsOf(obs.Datadir, paths, "log_bin", false)
-	run := checkedRun{Started: state.StampOf(obs.StartedAt), BootID: proc.BootID(), Durability: *durability}
+	run := checkedRun{RunID: obs.RunID, Started: state.StampOf(obs.StartedAt), BootID: proc.BootID(), Durability: *durability}
 	run.DataID = (&LastSeen{Datadir: obs.Datadir, Paths: paths}).DataID()
 	run.Log, _ = logs.Newest() // empty if binary logging is off
 
@@ -166,7 +167,7 @@ func (d *CrashDetector) crashedSince(ctx context.Context, logs binlog.Logs, prev
 // periodically.
 func (d *CrashDetector) refreshDurability(obs state.Observation) {
 	last, err := d.lastSeen.LastSeen()
-	if err == nil && last.Durability != nil && state.SameStart(last.Observation.StartedAt, obs.StartedAt) {
+	if err == nil && last.Durability != nil && last.Observation.Run().Same(obs.Run()) {
 		d.record.Update(func(r *crashRecord) { r.Run.Durability = *last.Durability })
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/proc"
 )
 
 // Durability holds the settings that determine whether a commit survives a crash.
@@ -21,6 +22,15 @@ type Durability struct {
 type PreviousRun struct {
 	LastSeen   state.Stamp `json:"seen"` // when it last answered a probe
 	Durability *Durability `json:"flushes"`
+	BootID     string      `json:"boot,omitempty"` // the kernel's; empty if unknown
+}
+
+// endedWithHost reports whether the host has been booted since this run.
+func (p *PreviousRun) endedWithHost() bool {
+	if p.BootID == "" {
+		return p.LastSeen.Before(hostBootTime())
+	}
+	return p.BootID != proc.BootID()
 }
 
 // readDurability queries the durability settings of a running server.
@@ -61,7 +71,7 @@ func (l *LastSeen) CrashRisk(restartedAt time.Time) string {
 		previousRunCrashed := restartedAt.Sub(l.Observation.StartedAt).Abs() < 2*startPrecision
 		if previousRunCrashed {
 			durability = previous.Durability
-			hostCrashed = previous.LastSeen.Before(hostBootTime())
+			hostCrashed = previous.endedWithHost()
 		} else if durability != nil && previous.Durability.lossySetting(true) != "" {
 			// The crash was not directly before the last start. mysqld may then have had its current settings or
 			// those from before that start, so assume the unsafe ones.

@@ -16,14 +16,14 @@ func TestCrashRiskDependsOnDurabilityAndHostCrash(t *testing.T) {
 		last LastSeen
 		lost bool
 	}{
-		"host crash, everything synced":       {LastSeen{PreviousRun: &PreviousRun{down, safe}}, false},
-		"host crash, unsynced binary log":     {LastSeen{PreviousRun: &PreviousRun{down, mariaDefault}}, true},
-		"mysqld crash, unsynced binary log":   {LastSeen{PreviousRun: &PreviousRun{up, mariaDefault}}, false},
-		"mysqld crash, unwritten redo log":    {LastSeen{PreviousRun: &PreviousRun{up, never}}, true},
+		"host crash, everything synced":       {LastSeen{PreviousRun: &PreviousRun{LastSeen: down, Durability: safe}}, false},
+		"host crash, unsynced binary log":     {LastSeen{PreviousRun: &PreviousRun{LastSeen: down, Durability: mariaDefault}}, true},
+		"mysqld crash, unsynced binary log":   {LastSeen{PreviousRun: &PreviousRun{LastSeen: up, Durability: mariaDefault}}, false},
+		"mysqld crash, unwritten redo log":    {LastSeen{PreviousRun: &PreviousRun{LastSeen: up, Durability: never}}, true},
 		"nothing is known":                    {LastSeen{}, true},
 		"only the current settings are known": {LastSeen{Durability: safe}, false},
-		"settings changed since the crash":    {LastSeen{Durability: safe, PreviousRun: &PreviousRun{down, mariaDefault}}, true},
-		"crash before the previous run":       {LastSeen{Durability: mariaDefault, PreviousRun: &PreviousRun{up, mariaDefault}, Observation: state.Observation{StartedAt: again.Add(time.Hour)}}, true},
+		"settings changed since the crash":    {LastSeen{Durability: safe, PreviousRun: &PreviousRun{LastSeen: down, Durability: mariaDefault}}, true},
+		"crash before the previous run":       {LastSeen{Durability: mariaDefault, PreviousRun: &PreviousRun{LastSeen: up, Durability: mariaDefault}, Observation: state.Observation{StartedAt: again.Add(time.Hour)}}, true},
 	} {
 		if c.last.Observation.StartedAt.IsZero() {
 			c.last.Observation.StartedAt = again

@@ -103,13 +103,13 @@ func (l *LastSeen) update(obs state.Observation, role state.Role, datadirInode u
 	}
 
 	isSameServer := obs.ServerUUID == l.Observation.ServerUUID
-	if isSameServer && obs.StartedAt.Sub(l.Observation.StartedAt).Abs() < startPrecision {
+	if isSameServer && obs.Run().Same(l.Observation.Run()) {
 		obs.StartedAt = l.Observation.StartedAt
 	} else {
 		// The server was restarted or replaced, so its details must be read again.
 		l.PreviousRun = nil
 		if isSameServer {
-			l.PreviousRun = &PreviousRun{LastSeen: state.StampOf(l.Observation.At), Durability: l.Durability}
+			l.PreviousRun = &PreviousRun{LastSeen: state.StampOf(l.Observation.At), Durability: l.Durability, BootID: l.Process.BootID}
 		}
 		l.ReadAt = state.Stamp{}
 		l.ExternalTablespacesAt = state.Stamp{}

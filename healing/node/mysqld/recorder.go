@@ -169,7 +169,7 @@ func (r *Recorder) refreshDetails(ctx context.Context) {
 
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !r.last.Observation.StartedAt.Equal(before.Observation.StartedAt) {
+	if !r.last.Observation.Run().Same(before.Observation.Run()) {
 		return // a probe has detected a restart in the meantime
 	}
 

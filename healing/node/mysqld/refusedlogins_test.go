@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"testing"
-	"time"
 
 	"resilver/config/secret"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/state"
 )
 
 type refusingSource struct {
@@ -24,7 +24,7 @@ func (r *refusingSource) TryLogin(context.Context, mysql.SourceConfig) error {
 func TestRefusedLoginIsRepeatedOnlyAfterAChange(t *testing.T) {
 	var source mysql.SourceConfig
 	var version model.AccountVersion
-	known := model.AccountVersion{ServerStart: time.Now(), Digest: "a"}
+	known := model.AccountVersion{Run: state.Run{RunID: "first"}, Digest: "a"}
 	server := &refusingSource{}
 	isPrimary := false
 	logins := RefusedLogins{
@@ -46,7 +46,7 @@ func TestRefusedLoginIsRepeatedOnlyAfterAChange(t *testing.T) {
 		{"another password", func() { source.Password = secret.New("new") }, 1},
 		{"another server", func() { source.Host = "db3" }, 2},
 		{"a change of the account", func() { version.Digest = "b" }, 1},
-		{"a restart of the server", func() { version.ServerStart = known.ServerStart.Add(time.Hour) }, 1},
+		{"a restart of the server", func() { version.RunID = "second" }, 1},
 		{"the server's promotion", func() { isPrimary = true }, 1},
 		{"an operator's command", logins.Forget, 2},
 	} {

@@ -16,7 +16,9 @@ type Memory struct {
 	Refusal Refusal `json:"refusal,omitzero"`
 	// SemiSyncOwed is set if resilver or a restart has turned the operator's semi-sync off.
 	SemiSyncOwed bool `json:"semi_sync_owed,omitempty"`
-	// SemiSyncSetFor is the start time of the mysqld that has the setting which the last role change counts on.
+	// SemiSyncRun and SemiSyncSetFor, its start time, name the mysqld that has the setting which the last role change
+	// counts on.
+	SemiSyncRun    state.RunID `json:"semi_sync_run,omitempty"`
 	SemiSyncSetFor state.Stamp `json:"semi_sync_set_for,omitzero"`
 }
 
@@ -102,7 +104,7 @@ func (s *Situation) remembered() Memory {
 	if record.SemiSync != nil {
 		m.SemiSyncOwed = false
 	} else if s.owesSemiSync() && !updated.isLeftBehind() && semiSyncStep(On, s.Server).Kind == Done {
-		m.SemiSyncOwed, m.SemiSyncSetFor = false, state.StampOf(s.Server.StartedAt)
+		m.SemiSyncOwed, m.SemiSyncRun, m.SemiSyncSetFor = false, s.Server.RunID, state.StampOf(s.Server.StartedAt)
 	}
 	return m
 }

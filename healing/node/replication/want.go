@@ -317,7 +317,8 @@ func (s *Situation) isListedForSemiSync() bool {
 // each mysqld process, whose option file may not.
 func (s *Situation) owesSemiSync() bool {
 	listed := s.isListedForSemiSync() && s.Record.PromotedByResilver()
-	return s.Memory.SemiSyncOwed || listed && !state.SameStart(s.Memory.SemiSyncSetFor.Time, s.Server.StartedAt)
+	setFor := state.Run{RunID: s.Memory.SemiSyncRun, ServerStart: s.Memory.SemiSyncSetFor}
+	return s.Memory.SemiSyncOwed || listed && !setFor.Same(s.Server.Run())
 }
 
 // mayConnectEarly reports whether resilver cuts the receiver's wait for the primary short. By default that wait is 60 s,

@@ -288,7 +288,7 @@ func TestWant(t *testing.T) {
 }
 
 func TestWantKeepsTheRelayLogAndConnectsEarly(t *testing.T) {
-	reliedOn := managed(state.Acknowledger{Node: "db3", ServerStart: state.StampOf(time.Unix(1e9, 0))})
+	reliedOn := managed(state.Acknowledger{Node: "db3", Run: state.Run{ServerStart: state.StampOf(time.Unix(1e9, 0))}})
 	paused := standing(Standing{Paused: true})
 
 	for _, c := range []struct {

@@ -70,8 +70,8 @@ func (l *LoginLimiter) testerFor(peer *model.PeerState, base mysqld.LoginTester)
 
 	obs := &peer.Observation
 	tester := l.servers[peer.Report.Node]
-	if tester == nil || !state.SameStart(tester.serverStart, obs.StartedAt) {
-		tester = &limitedTester{tester: base, serverStart: obs.StartedAt}
+	if tester == nil || !tester.run.Same(obs.Run()) {
+		tester = &limitedTester{tester: base, run: obs.Run()}
 	}
 	if l.servers == nil {
 		l.servers = map[string]*limitedTester{}
@@ -82,8 +82,8 @@ func (l *LoginLimiter) testerFor(peer *model.PeerState, base mysqld.LoginTester)
 
 // limitedTester tests logins to one mysqld process, and limits how often the failed ones are repeated.
 type limitedTester struct {
-	tester      mysqld.LoginTester
-	serverStart time.Time
+	tester mysqld.LoginTester
+	run    state.Run
 
 	mu        sync.Mutex // held during a login
 	failures  []*failedLogin

@@ -22,8 +22,8 @@ type Channel struct {
 	User string `json:"user"`
 	// Started is true unless both threads were stopped when the primary was last seen writable.
 	Started bool `json:"started"`
-	// ServerStart identifies the mysqld process that was seen then.
-	ServerStart state.Stamp `json:"server_start"`
+	// Run is the mysqld process that was seen then.
+	state.Run
 	// Final is zero until resilver has stopped the channel on a former primary.
 	Final Position `json:"final,omitzero"`
 }

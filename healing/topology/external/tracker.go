@@ -195,18 +195,18 @@ func (t *Tracker) belongsToCluster(src *state.SourceStatus) bool {
 func (t *Tracker) trackChannel(ctx context.Context, obs *state.Observation, src *state.SourceStatus) error {
 	before := t.current()
 	now := Channel{
-		Name:        src.Channel,
-		Host:        src.Host,
-		Port:        src.Port,
-		User:        src.User,
-		Started:     !src.BothStopped(),
-		ServerStart: before.ServerStart,
+		Name:    src.Channel,
+		Host:    src.Host,
+		Port:    src.Port,
+		User:    src.User,
+		Started: !src.BothStopped(),
+		Run:     before.Run,
 	}
-	if state.SameStart(before.ServerStart.Time, obs.StartedAt) {
+	if before.Same(obs.Run()) {
 		return t.save(now)
 	}
 
-	now.ServerStart = state.StampOf(obs.StartedAt)
+	now.Run = obs.Run()
 	if !before.matches(src) || before.finished() || before.Started == now.Started || t.opts.ObserveOnly() {
 		return t.save(now)
 	}

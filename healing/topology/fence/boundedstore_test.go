@@ -75,13 +75,14 @@ func (p *stuckPrimary) Fence(ctx context.Context) error {
 	return ctx.Err()
 }
 
-func (p *stuckPrimary) Renew(context.Context, string, string, model.LeaseRenewal) (time.Time, error) {
+func (p *stuckPrimary) Renew(_ context.Context, voter, _ string, _ model.LeaseRenewal) (model.LeaseGrant, error) {
 	if p.isolated.Load() {
-		return time.Time{}, errors.New("unreachable")
+		return model.LeaseGrant{}, errors.New("unreachable")
 	}
-	return time.Now(), nil
+	return model.LeaseGrant{Node: voter, At: time.Now()}, nil
 }
 
+func (p *stuckPrimary) View() state.View                               { return state.View{} }
 func (p *stuckPrimary) CommitsInProgress(context.Context) (int, error) { return 0, nil }
 
 func (p *stuckPrimary) ProbeSocket(context.Context) bool       { return true }

@@ -7,10 +7,9 @@ import (
 	"resilver/watchdog/state"
 )
 
-// A failover must know whether the primary's GTIDs were read after a replica had restarted. The age in a renewal cannot
-// show that: it omits the time in transit, which has no limit if the sender is suspended. So the holder also dates each
-// probe on every voter's own clock, using only replies that arrived before the probe. A delay or a paused clock can then
-// only make the GTIDs seem older.
+// Release 0.6 names no runs of mysqld; see runs.go. To tell such a peer whether the primary's GTIDs were read after a
+// replica had restarted, the holder dates each probe on every voter's own clock. It uses only replies that arrived before
+// the probe, so a delay or a paused clock can only make the GTIDs seem older.
 
 // maxClockSamples is how many replies of each voter are kept. They must reach back to the start of a probe, which may be
 // a recent health check of the sidecar.

@@ -37,8 +37,8 @@ func (c *skewedCluster) Observe(context.Context) state.Observation {
 	return state.Observation{At: time.Now().Add(-time.Second), Reachable: true}
 }
 
-func (c *skewedCluster) Renew(_ context.Context, voter, _ string, _ model.LeaseRenewal) (time.Time, error) {
-	return time.Now().Add(c.skew[voter]), nil
+func (c *skewedCluster) Renew(_ context.Context, voter, _ string, _ model.LeaseRenewal) (model.LeaseGrant, error) {
+	return model.LeaseGrant{Node: voter, At: time.Now().Add(c.skew[voter])}, nil
 }
 
 func TestGTIDsAreDatedOnTheVotersClocks(t *testing.T) {
@@ -79,8 +79,8 @@ func (p *pausedHost) Observe(context.Context) state.Observation {
 	return state.Observation{At: p.checkedAt, Reachable: true}
 }
 
-func (p *pausedHost) Renew(context.Context, string, string, model.LeaseRenewal) (time.Time, error) {
-	return time.Now().Add(p.pause), nil
+func (p *pausedHost) Renew(_ context.Context, voter, _ string, _ model.LeaseRenewal) (model.LeaseGrant, error) {
+	return model.LeaseGrant{Node: voter, At: time.Now().Add(p.pause)}, nil
 }
 
 func TestHealthCheckFromBeforeSuspensionKeepsItsDate(t *testing.T) {

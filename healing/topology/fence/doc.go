@@ -56,7 +56,8 @@
 //
 // Start with holder.go. Its three loops are in probe.go, renew.go and fence.go, and voter.go is the other side of a
 // renewal. store.go has the files that the two holders share. observations.go tracks the GTIDs that a renewal
-// reports, and clocks.go dates them. shutdown.go decides when a server that is shutting down counts as fenced.
+// reports; runs.go, and clocks.go for release 0.6, say which of the replicas' restarts preceded them.
+// shutdown.go decides when a server that is shutting down counts as fenced.
 // stepdown.go fences a primary that gives up its role voluntarily. skippedacks.go records commits that no replica has
 // acknowledged, and barrier.go clears that record once the replicas have received them.
 package fence

@@ -25,8 +25,10 @@ type Node interface {
 	ProcessExited(p proc.Identity) bool
 	Kill(p proc.Identity) error
 
-	// Renew asks a voter to grant a renewal. It returns a time that the voter's clock had reached when it replied, or zero.
-	Renew(ctx context.Context, node, address string, r model.LeaseRenewal) (time.Time, error)
+	// View is empty in the standby process.
+	View() state.View
+	// Renew asks a voter to grant a renewal.
+	Renew(ctx context.Context, node, address string, r model.LeaseRenewal) (model.LeaseGrant, error)
 	// ProbeTCP returns nil if a mysqld answers at the address.
 	ProbeTCP(ctx context.Context, address string) error
 }
@@ -73,6 +75,7 @@ type LeaseHolder struct {
 	writeFailed  time.Duration // when a write to the store last failed; zero if none has
 	history      observationHistory
 	shutdown     shutdownTracker
+	voterRuns    map[string]state.HeardRun
 	voterClocks  map[string][]clockSample // newest first
 }
 
@@ -84,6 +87,7 @@ func NewLeaseHolder(opts Options) *LeaseHolder {
 		armedChanged: make(chan struct{}),
 		fenceLock:    make(chan struct{}, 1),
 		lastAlive:    opts.Clock(),
+		voterRuns:    map[string]state.HeardRun{},
 		voterClocks:  map[string][]clockSample{},
 	}
 	if !opts.Standby {

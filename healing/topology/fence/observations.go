@@ -10,8 +10,9 @@ import (
 // observation is a probe of the server, with its time on the holder's clock.
 type observation struct {
 	state.Observation
-	at         time.Duration
-	voterTimes state.NodeTimes // at the start of the probe
+	at          time.Duration
+	earlierRuns state.NodeRuns  // had begun before the probe
+	voterTimes  state.NodeTimes // at the start of the probe
 }
 
 // observationHistory tracks the primary's GTIDs for the voters. After the primary has failed, they tell which
@@ -103,6 +104,7 @@ func (h *observationHistory) report(now time.Duration) *model.LastSeen {
 	return &model.LastSeen{
 		Ago:            now - h.last.at,
 		GTIDsOlderBy:   h.last.at - settled.at,
+		EarlierRuns:    settled.earlierRuns,
 		GTIDsReadAt:    settled.voterTimes,
 		Executed:       settled.Executed,
 		Replicated:     settled.Replicated,

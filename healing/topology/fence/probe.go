@@ -72,7 +72,7 @@ func (h *LeaseHolder) observe(ctx context.Context, lease *LeaseConfig) observati
 	defer cancel()
 
 	obs := h.opts.Node.Observe(ctx) // the sidecar may answer with a recent health check
-	return observation{obs, h.toClockReading(obs.At), h.voterTimesAt(lease, obs.At)}
+	return observation{obs, h.toClockReading(obs.At), h.runsBefore(obs.At), h.voterTimesAt(lease, obs.At)}
 }
 
 // probeServer queries the local mysqld. If the query fails, it checks the socket, process or TCP port to tell whether

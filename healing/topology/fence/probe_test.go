@@ -148,3 +148,5 @@ func TestDrainedServerKeepsItsLastReport(t *testing.T) {
 		}
 	}
 }
+
+func (*observedNode) View() state.View { return state.View{} }

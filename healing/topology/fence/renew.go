@@ -124,11 +124,11 @@ func (h *LeaseHolder) requestVote(
 	if m.Name == lease.Node {
 		return nil
 	}
-	voterTime, err := h.opts.Node.Renew(ctx, m.Name, m.SidecarAddr, req)
+	grant, err := h.opts.Node.Renew(ctx, m.Name, m.SidecarAddr, req)
 	_, answered := errors.AsType[answerError](err)
 	switch {
 	case err == nil:
-		h.noteVoterTime(m.Name, voterTime)
+		h.noteGrant(grant)
 		return nil
 	case m.Arbiter && !answered:
 		return arbiterError{fmt.Errorf("%s: %w", m.Name, err)}

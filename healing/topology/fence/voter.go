@@ -20,6 +20,9 @@ type LeaseVoter struct {
 	mu            sync.Mutex
 	promisedUntil time.Time // when the last promise to any node expires
 
+	protection       state.Stamp // ManagedSemiSync.Since, only as the name of a period of protection
+	protectionSeenAt time.Time   // when this voter first saw that
+
 	primary          string        // the node that the fields below describe
 	aliveAt          time.Time     // when its mysqld may last have responded
 	seenAliveAt      time.Time     // when its mysqld was last seen to respond; zero if it was not
@@ -87,7 +90,7 @@ func (v *LeaseVoter) Renew(node string, req model.LeaseRenewal) error {
 		v.seenAliveAt = alive
 	}
 	if req.Last != nil && now.Add(-req.Last.Ago).After(v.lastSeenAt) {
-		v.lastSeen = req.Last
+		v.lastSeen = withEarlierKnowledge(req.Last, v.lastSeen)
 		v.lastSeenAt = now.Add(-req.Last.Ago)
 	}
 	return refused
@@ -142,6 +145,7 @@ func (v *LeaseVoter) Liveness() (liveness model.Liveness, epoch uint64) {
 	liveness.UnresponsiveFor = time.Since(v.aliveAt)
 	liveness.SinceRenewal = time.Since(v.renewedAt)
 	liveness.SidecarStopped = v.aliveAt.Sub(v.sidecarStoppedAt) < maxShutdownTime
+	liveness.ProtectedFor = v.protectedFor(record.SemiSync)
 	liveness.Shutdown = v.shutdown
 	liveness.ProbeReply = v.probeReply
 	if !v.seenAliveAt.IsZero() {
@@ -155,6 +159,19 @@ func (v *LeaseVoter) Liveness() (liveness model.Liveness, epoch uint64) {
 		liveness.Last.Ago = time.Since(v.lastSeenAt)
 	}
 	return liveness, record.Epoch
+}
+
+// protectedFor returns how long this voter has seen the record say that semi-sync protects commits. The record's own
+// time is by another host's clock. The caller holds mu.
+func (v *LeaseVoter) protectedFor(managed *state.ManagedSemiSync) time.Duration {
+	if !managed.Protected() {
+		v.protectionSeenAt = time.Time{}
+		return 0
+	}
+	if v.protectionSeenAt.IsZero() || !v.protection.Equal(managed.Since.Time) {
+		v.protection, v.protectionSeenAt = managed.Since, time.Now()
+	}
+	return time.Since(v.protectionSeenAt)
 }
 
 // Run probes the primary's mysqld whenever the primary has stopped renewing its lease, until ctx is cancelled. self is

@@ -127,6 +127,7 @@ func surveyByGossip(accepted state.NodeView) Survey {
 				At:         accepted.Time.Time,
 				Reachable:  accepted.Reachable,
 				ServerUUID: accepted.ServerUUID,
+				RunID:      accepted.RunID,
 				StartedAt:  accepted.Time.Add(-time.Duration(accepted.UptimeSeconds * float64(time.Second))),
 				Executed:   accepted.Executed,
 			}

@@ -113,7 +113,7 @@ func (d *Detector) localBaselineOutdated(local state.Observation, localBinlog st
 	if local.Executed == "" {
 		return false
 	}
-	restarted := local.StartedAt.Sub(d.localStartedAt).Abs() > time.Second
+	restarted := !local.Run().Same(d.localRun)
 	return d.state.LocalExecuted == "" || d.state.LocalBinlog != localBinlog || restarted
 }
 
@@ -198,7 +198,7 @@ func (d *Detector) lostByPrimary(c comparison, primary state.Observation) (strin
 // starts from them.
 func (d *Detector) saveBaseline(c comparison) error {
 	d.differsSince = time.Time{}
-	d.localStartedAt = c.local.StartedAt
+	d.localRun = c.local.Run()
 	return d.update(func(s *persistentState) {
 		s.Primary = c.current
 		s.LocalExecuted = c.local.Executed

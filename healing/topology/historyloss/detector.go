@@ -78,7 +78,7 @@ type Detector struct {
 	dataChangedAt  time.Time // when this process saw the data replaced
 	savedAt        time.Time // last write of witness.json
 	differsSince   time.Time // when a new primary was first seen to lack transactions
-	localStartedAt time.Time // start time of the mysqld from which state.LocalExecuted was read
+	localRun       state.Run // the mysqld from which state.LocalExecuted was read
 
 	// The state of detectReusedGTIDs.
 	originScope    historyScope  // what the last check applied to

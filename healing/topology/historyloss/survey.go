@@ -45,6 +45,7 @@ func (s Survey) Run(ctx context.Context, node string, others []string) (model.Ac
 	accepted := model.Acceptance{Node: node, Position: model.AcceptedPosition{
 		At:         state.StampOf(primary.At),
 		ServerUUID: primary.ServerUUID,
+		RunID:      primary.RunID,
 		StartedAt:  state.StampOf(primary.StartedAt),
 		Executed:   primary.Executed,
 		ServerID:   primary.ServerID,

@@ -1,7 +1,9 @@
 package role
 
 import (
+	"bytes"
 	"context"
+	"encoding/json"
 	"log/slog"
 	"sync"
 	"time"
@@ -20,13 +22,24 @@ type ConsensusReader interface {
 	ReadBarrier(ctx context.Context) error
 }
 
+// Confirmation is the content of confirmed.json: the mysqld for which the primary record was last confirmed.
+type Confirmation struct{ state.Run }
+
+// UnmarshalJSON also reads the file of release 0.6, which is only a start time.
+func (c *Confirmation) UnmarshalJSON(data []byte) error {
+	if bytes.HasPrefix(data, []byte("{")) {
+		return json.Unmarshal(data, &c.Run)
+	}
+	return json.Unmarshal(data, &c.ServerStart)
+}
+
 // ConfirmerOptions configures a Confirmer.
 type ConfirmerOptions struct {
 	Consensus ConsensusReader
-	// Saved is the start time of mysqld that the previous sidecar process had confirmed.
-	Saved time.Time
+	// Saved is the mysqld that the previous sidecar process had confirmed.
+	Saved state.Run
 	// Save persists each later one. It may be nil.
-	Save   func(startedAt time.Time)
+	Save   func(Confirmation)
 	Logger *slog.Logger
 }
 
@@ -34,30 +47,29 @@ type ConfirmerOptions struct {
 // that was down may have missed its own replacement, so until then the health checks do not send
 // writers to it.
 //
-// Its methods identify a run of mysqld by its start time, which is zero if unknown.
+// Its methods take the zero Run if it is unknown which mysqld runs.
 type Confirmer struct {
 	opts ConfirmerOptions
 
-	mu             sync.Mutex
-	confirmedStart time.Time
-	confirmedOnce  bool // since this sidecar process started
-	inFlight       bool
+	mu            sync.Mutex
+	confirmed     state.Run
+	confirmedOnce bool // since this sidecar process started
+	inFlight      bool
 }
 
-// NewConfirmer returns a Confirmer. The primary record counts as already confirmed for the mysqld process that started
-// at opts.Saved.
+// NewConfirmer returns a Confirmer. The primary record counts as already confirmed for opts.Saved.
 func NewConfirmer(opts ConfirmerOptions) *Confirmer {
-	return &Confirmer{opts: opts, confirmedStart: opts.Saved}
+	return &Confirmer{opts: opts, confirmed: opts.Saved}
 }
 
-// Confirm starts a background task that has a quorum confirm the primary record for the mysqld that started at
-// startedAt. It does nothing if that is already confirmed or in progress. Replicas call it too, so that they can take
-// writes as soon as they are promoted.
-func (c *Confirmer) Confirm(ctx context.Context, tasks *sync.WaitGroup, startedAt time.Time) {
+// Confirm starts a background task that has a quorum confirm the primary record for this run of mysqld. It does nothing
+// if that is already confirmed or in progress. Replicas call it too, so that they can take writes as soon as they are
+// promoted.
+func (c *Confirmer) Confirm(ctx context.Context, tasks *sync.WaitGroup, run state.Run) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 
-	if c.inFlight || c.confirmedLocked(startedAt) {
+	if c.inFlight || c.confirmedLocked(run) {
 		return
 	}
 
@@ -69,7 +81,7 @@ func (c *Confirmer) Confirm(ctx context.Context, tasks *sync.WaitGroup, startedA
 		if err := c.opts.Consensus.ReadBarrier(ctx); err != nil {
 			c.opts.Logger.Debug("could not confirm the primary with the cluster", "error", err)
 		} else {
-			c.MarkConfirmed(startedAt)
+			c.MarkConfirmed(run)
 		}
 
 		c.mu.Lock()
@@ -78,38 +90,32 @@ func (c *Confirmer) Confirm(ctx context.Context, tasks *sync.WaitGroup, startedA
 	})
 }
 
-// MarkConfirmed notes that the primary record is confirmed for the mysqld process that started at startedAt. That means
-// that a quorum or an operator has confirmed, since that start, which node is the primary. startedAt is zero if it is
-// unknown.
-func (c *Confirmer) MarkConfirmed(startedAt time.Time) {
-	startKnown := !startedAt.IsZero()
-
+// MarkConfirmed notes that a quorum or an operator has confirmed, since this run of mysqld began, which node is the
+// primary.
+func (c *Confirmer) MarkConfirmed(run state.Run) {
 	c.mu.Lock()
 	c.confirmedOnce = true
-	if startKnown {
-		c.confirmedStart = startedAt
+	if run.Known() {
+		c.confirmed = run
 	}
 	c.mu.Unlock()
 
-	if startKnown && c.opts.Save != nil {
-		c.opts.Save(startedAt)
+	if run.Known() && c.opts.Save != nil {
+		c.opts.Save(Confirmation{run})
 	}
 }
 
-// Confirmed reports whether a quorum or an operator has confirmed the primary record for the mysqld process that
-// started at startedAt. If startedAt is zero, it reports whether the record was confirmed at any time since this
-// sidecar started.
-func (c *Confirmer) Confirmed(startedAt time.Time) bool {
+// Confirmed reports whether the primary record is confirmed for this run of mysqld. If the run is unknown, any
+// confirmation since this sidecar started counts.
+func (c *Confirmer) Confirmed(run state.Run) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.confirmedLocked(startedAt)
+	return c.confirmedLocked(run)
 }
 
-// confirmedLocked reports whether a quorum or an operator has confirmed the primary record for the mysqld that started
-// at startedAt. If startedAt is zero, any confirmation since this sidecar started counts. The caller holds c.mu.
-func (c *Confirmer) confirmedLocked(startedAt time.Time) bool {
-	if startedAt.IsZero() {
+func (c *Confirmer) confirmedLocked(run state.Run) bool {
+	if !run.Known() {
 		return c.confirmedOnce
 	}
-	return state.SameStart(c.confirmedStart, startedAt)
+	return c.confirmed.Same(run)
 }

@@ -25,9 +25,10 @@ func (p *failoverPlan) semiSyncWasActive() bool {
 		return p.record.Lease.SemiSync != nil && !seenOff
 	}
 
-	// A probe from before managed.Since may predate the start of semi-sync. Only a later probe that finds semi-sync off
-	// shows that an operator has turned it off.
-	turnedOff := seenOff && last.Ago < time.Since(managed.Since.Time)
+	// A probe from before the record said so may predate the start of semi-sync. Only a later probe that finds semi-sync
+	// off shows that an operator has turned it off.
+	isLater := func(status *model.FailoverStatus) bool { return last.Ago < status.Liveness.ProtectedFor }
+	turnedOff := seenOff && (p.steppedDownServer() != nil || p.countVoters(isLater) > 0)
 	return managed.Protected() && !turnedOff
 }
 
@@ -172,31 +173,46 @@ func whyAcksAreUnknown(name string, status *model.FailoverStatus) (cause, fix st
 // acksAreKnown reports whether the failover can account for every semi-sync commit that the named replica has
 // acknowledged. The replica must be reachable. A restart may discard its relay log, so one of two things must also be
 // true. Either its mysqld has not restarted since it was recorded as acknowledging commits, or the primary's GTIDs were
-// read after that mysqld started.
+// read after that mysqld started. They then show what is missing.
 func (p *failoverPlan) acksAreKnown(name string) bool {
 	replica := p.ranking.ByName(name)
 	last := p.lastSeen()
 	if replica == nil || replica.UnreachableReason != "" || last == nil {
 		return false
 	}
-	obs := &replica.Observation
+	run := replica.Observation.Run()
 
 	if managed := p.record.SemiSync; managed != nil {
-		recorded := managed.Find(name).ServerStart
-		if recorded.IsZero() {
-			return false
-		}
-		if state.SameStart(recorded.Time, obs.StartedAt) {
-			return true
+		if recorded := managed.Find(name); !recorded.Known() || recorded.Same(run) {
+			return recorded.Known()
 		}
 	}
+	if run.RunID == "" || last.EarlierRuns == nil {
+		return p.startedBeforeByClocks(replica, last)
+	}
+	return last.EarlierRuns.Has(name, run.RunID) || p.startedBeforeOtherReading(name, run.RunID)
+}
 
-	// A restart may discard the relay log. If the primary's GTIDs were read afterwards, they show what is missing.
-	// Their reported age is too low if the report was delayed, and their date is too late if the replica's clock was set
-	// back. So the higher age counts.
+// startedBeforeOtherReading reports whether a replica's run had begun before another reading of the primary's GTIDs than
+// the last one, and the failover requires all GTIDs of that reading too.
+func (p *failoverPlan) startedBeforeOtherReading(name string, run state.RunID) bool {
+	readings := []*model.LastSeen{{Executed: p.record.PromotedGTIDs, EarlierRuns: p.record.EarlierRuns}}
+	for _, status := range p.witnesses() {
+		readings = append(readings, status.Liveness.Last)
+	}
+	return slices.ContainsFunc(readings, func(reading *model.LastSeen) bool {
+		return reading.RunsBefore(p.knownCommits()).Has(name, run)
+	})
+}
+
+// startedBeforeByClocks estimates whether a replica's mysqld had started before the primary's GTIDs were read. A wrong
+// clock can mislead it, so it is only for evidence without run IDs, as from release 0.6.
+func (p *failoverPlan) startedBeforeByClocks(replica *promotion.Candidate, last *model.LastSeen) bool {
+	// The GTIDs' reported age is too low if the report was delayed, and their date is too late if the replica's clock was
+	// set back. So the higher age counts.
 	age := last.Ago + last.GTIDsOlderBy
-	if date, dated := last.GTIDsReadAt[name]; dated {
-		age = max(age, obs.At.Sub(date.Time))
+	if date, dated := last.GTIDsReadAt[replica.Name]; dated {
+		age = max(age, replica.Observation.At.Sub(date.Time))
 	}
 	return p.uptimeOf(replica)-time.Second > age
 }
@@ -292,7 +308,11 @@ func (p *failoverPlan) semiSyncPreventsLoss() bool {
 	if last == nil {
 		return false
 	}
-	return p.record.Lease.SemiSyncOutlasts(last.AckWait + max(0, last.Ago-p.unresponsiveFor()))
+	waited := last.AckWait
+	if p.steppedDownServer() == nil { // such a primary has counted until it was fenced
+		waited += max(0, last.Ago-p.unresponsiveFor())
+	}
+	return p.record.Lease.SemiSyncOutlasts(waited)
 }
 
 // shutdownReported reports whether the primary has announced this kind of shutdown to any replica or arbiter that votes

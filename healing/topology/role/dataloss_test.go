@@ -28,7 +28,45 @@ func TestUnseenPrimaryIsNotFailedOverAsLossless(t *testing.T) {
 	}
 }
 
-func TestOnlyGTIDsFromAfterARestartAccountForAcknowledgements(t *testing.T) {
+func TestRunsDecideWhetherAcknowledgementsAreKnown(t *testing.T) {
+	now := time.Now()
+	started := state.StampOf(now.Add(-time.Hour)) // a wrong clock has given every run this start time
+	current, former := state.NodeRuns{"db2": "current"}, state.NodeRuns{"db2": "former"}
+	managed := func(run state.RunID) *state.ManagedSemiSync {
+		return &state.ManagedSemiSync{Acknowledgers: []state.Acknowledger{{Node: "db2", Run: state.Run{RunID: run, ServerStart: started}}}}
+	}
+
+	for name, c := range map[string]struct {
+		record state.PrimaryRecord
+		runs   state.NodeRuns  // of the last report
+		other  *model.LastSeen // an older report, which another node has
+		known  bool
+	}{
+		"read after the start":              {runs: current, known: true},
+		"read before the restart":           {runs: former},
+		"not heard of":                      {runs: state.NodeRuns{}},
+		"recorded":                          {record: state.PrimaryRecord{SemiSync: managed("current")}, runs: former, known: true},
+		"recorded before the restart":       {record: state.PrimaryRecord{SemiSync: managed("former")}, runs: former},
+		"recorded by the former release":    {record: state.PrimaryRecord{SemiSync: managed("")}, runs: former, known: true},
+		"running since the promotion":       {record: state.PrimaryRecord{PromotedGTIDs: "0-1-2", EarlierRuns: current}, runs: former, known: true},
+		"named in an earlier report":        {runs: former, other: &model.LastSeen{Ago: time.Minute, Executed: "0-1-4", EarlierRuns: current}, known: true},
+		"named in a report with more GTIDs": {runs: former, other: &model.LastSeen{Ago: time.Minute, Executed: "0-1-6", EarlierRuns: current}},
+	} {
+		db2 := &model.FailoverStatus{Liveness: model.Liveness{Last: &model.LastSeen{Executed: "0-1-5", EarlierRuns: c.runs}}}
+		db2.Observation = state.Observation{Reachable: true, At: now, RunID: "current", StartedAt: started.Time}
+		plan := &failoverPlan{
+			record:   &c.record,
+			ranking:  promotion.Ranking{{Node: nodeOf("db2", db2)}},
+			replicas: map[string]*model.FailoverStatus{"db2": db2},
+			arbiters: map[string]*model.FailoverStatus{"arb": {Liveness: model.Liveness{Last: c.other}}},
+		}
+		if known := plan.acksAreKnown("db2"); known != c.known {
+			t.Errorf("%s: known = %t", name, known)
+		}
+	}
+}
+
+func TestClocksDecideForEvidenceWithoutRuns(t *testing.T) {
 	now := time.Now()
 	for name, report := range map[string]func(p *failoverPlan, readAt state.Stamp){
 		"a renewal of an earlier release": func(p *failoverPlan, readAt state.Stamp) {

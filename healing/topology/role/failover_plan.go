@@ -152,6 +152,7 @@ func (p *failoverPlan) lastSeen() (last *model.LastSeen) {
 			Replicated:     server.Replicated,
 			ServerID:       server.ServerID,
 			GTIDsOlderBy:   server.CommittedOlderBy,
+			EarlierRuns:    server.EarlierRuns,
 			GTIDsReadAt:    server.ReadAt,
 			SemiSyncActive: server.SemiSyncActive,
 			AckWait:        server.AckWait,
@@ -164,7 +165,7 @@ func (p *failoverPlan) lastSeen() (last *model.LastSeen) {
 		}
 	}
 	if change := p.record.RoleChange; last == nil && change != nil && change.Position != "" {
-		last = &model.LastSeen{Ago: p.unresponsiveFor(), Executed: change.Position, SemiSyncActive: true}
+		last = &model.LastSeen{Ago: p.unresponsiveFor(), Executed: change.Position, EarlierRuns: state.NodeRuns{}, SemiSyncActive: true}
 		// Sidecars that have restarted count from their own start, which can be long after the promotion.
 		last.GTIDsOlderBy = max(0, time.Since(p.record.Since.Time)-last.Ago)
 	}

@@ -14,8 +14,9 @@ type HookState struct {
 	Role    state.Role `json:"role"`
 	Primary string     `json:"primary"` // empty on a fenced node, which does not know the primary
 	Reason  HookReason `json:"reason,omitempty"`
-	// Started is the start time of the primary's mysqld. The hook runs again after a restart, because its effect
+	// RunID and Started name the primary's mysqld. The hook runs again after a restart, because its effect
 	// may not survive a reboot.
+	RunID   state.RunID `json:"run,omitempty"`
 	Started state.Stamp `json:"started,omitzero"`
 	// Done is set once the hook has succeeded.
 	Done bool `json:"done"`
@@ -25,8 +26,10 @@ type HookState struct {
 // change between two such states does not run the hook again.
 func (s HookState) same(other HookState) bool {
 	sameFencing := (s.Reason == HookFenced) == (other.Reason == HookFenced)
-	return s.Role == other.Role && sameFencing && state.SameStart(s.Started.Time, other.Started.Time)
+	return s.Role == other.Role && sameFencing && s.run().Same(other.run())
 }
+
+func (s HookState) run() state.Run { return state.Run{RunID: s.RunID, ServerStart: s.Started} }
 
 // HookReason is the value of RESILVER_REASON.
 type HookReason string
@@ -75,7 +78,7 @@ type HookInput struct {
 	Record          *state.PrimaryRecord
 	WritablePrimary bool
 	Fenced          bool
-	Started         time.Time // of mysqld
+	Run             state.Run
 }
 
 // Hook runs node.on_role when the local server becomes the writable primary, when it is fenced, and when another
@@ -117,7 +120,7 @@ func (h *Hook) Notify(in HookInput) {
 	var want HookState
 	switch {
 	case in.WritablePrimary:
-		want = HookState{Role: state.RolePrimary, Primary: in.Node, Reason: reasonOfRecord(in.Record), Started: state.StampOf(in.Started)}
+		want = HookState{Role: state.RolePrimary, Primary: in.Node, Reason: reasonOfRecord(in.Record), RunID: in.Run.RunID, Started: in.Run.ServerStart}
 	case in.Record != nil && in.Record.Node != in.Node:
 		want = HookState{Role: state.RoleReplica, Primary: in.Record.Node, Reason: reasonOfRecord(in.Record)}
 	case in.Fenced:

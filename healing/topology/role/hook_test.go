@@ -58,7 +58,7 @@ func TestHookRunsOncePerRoleChange(t *testing.T) {
 				started = time.Now()
 			}
 			for range 10 {
-				hook.Notify(HookInput{Node: "db1", Record: &state.PrimaryRecord{Node: c.primary}, WritablePrimary: c.writable, Started: started})
+				hook.Notify(HookInput{Node: "db1", Record: &state.PrimaryRecord{Node: c.primary}, WritablePrimary: c.writable, Run: state.Run{ServerStart: state.StampOf(started)}})
 				time.Sleep(time.Second)
 			}
 			synctest.Wait()
@@ -92,20 +92,20 @@ func TestHookReceivesTheReasonForEachChange(t *testing.T) {
 			in   HookInput
 			want string
 		}{
-			{HookInput{Record: switchedBack, WritablePrimary: true, Started: started}, "primary start db1"},
+			{HookInput{Record: switchedBack, WritablePrimary: true, Run: state.Run{ServerStart: state.StampOf(started)}}, "primary start db1"},
 			{HookInput{Record: db1}, ""}, // read-only, but not fenced
 			{HookInput{Record: db1, Fenced: true}, "replica fenced"},
 			{HookInput{Record: db1, Fenced: true}, ""},
-			{HookInput{Record: db1, WritablePrimary: true, Started: started}, "primary unfenced db1"},
+			{HookInput{Record: db1, WritablePrimary: true, Run: state.Run{ServerStart: state.StampOf(started)}}, "primary unfenced db1"},
 			{HookInput{Record: db1, Fenced: true}, "replica fenced"},
 			{HookInput{Record: failedOver, Fenced: true}, "replica failover db2"},
-			{HookInput{Record: switchedBack, WritablePrimary: true, Started: started}, "primary switchover db1"},
-			{HookInput{Record: switchedBack, WritablePrimary: true, Started: restarted}, "primary start db1"},
+			{HookInput{Record: switchedBack, WritablePrimary: true, Run: state.Run{ServerStart: state.StampOf(started)}}, "primary switchover db1"},
+			{HookInput{Record: switchedBack, WritablePrimary: true, Run: state.Run{ServerStart: state.StampOf(restarted)}}, "primary start db1"},
 			{HookInput{Record: &state.PrimaryRecord{Node: "db3"}}, "replica manual db3"},
 
 			{HookInput{}, newHook},
 			{HookInput{Record: failedOver}, ""},
-			{HookInput{Record: switchedBack, WritablePrimary: true, Started: restarted}, "primary switchover db1"},
+			{HookInput{Record: switchedBack, WritablePrimary: true, Run: state.Run{ServerStart: state.StampOf(restarted)}}, "primary switchover db1"},
 		} {
 			if step.want == newHook {
 				hook = startHook()

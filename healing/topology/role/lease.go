@@ -33,7 +33,7 @@ const (
 
 // leasePrecheck caches whether the running mysqld can hold a lease.
 type leasePrecheck struct {
-	serverStart    time.Time // identifies the mysqld that was checked
+	run            state.Run // the mysqld that was checked
 	checkedAt      time.Time
 	process        proc.Identity
 	blocker        state.Condition // why it cannot hold a lease; zero if it can
@@ -333,7 +333,7 @@ func (r *Reconciler) runPrecheck(ctx context.Context, obs *state.Observation) st
 			sameProcess = !r.opts.LeaseHolder.ProcessExited(armed.Process)
 		}
 		if sameProcess {
-			*check = leasePrecheck{serverStart: obs.StartedAt, process: armed.Process}
+			*check = leasePrecheck{run: obs.Run(), process: armed.Process}
 			return state.Condition{}
 		}
 	}
@@ -343,7 +343,7 @@ func (r *Reconciler) runPrecheck(ctx context.Context, obs *state.Observation) st
 		startsReadOnly, err = r.opts.ServiceManager.CanStartReadOnly(ctx, *obs)
 	}
 
-	*check = leasePrecheck{serverStart: obs.StartedAt, checkedAt: time.Now(), process: process}
+	*check = leasePrecheck{run: obs.Run(), checkedAt: time.Now(), process: process}
 	switch {
 	case err != nil:
 		check.blocker = failoverInactive("the mysqld process or its start options cannot be determined", "run `resilver doctor` on "+r.opts.Node)
@@ -358,7 +358,7 @@ func (r *Reconciler) runPrecheck(ctx context.Context, obs *state.Observation) st
 // precheckIsCurrent reports whether r.precheck, the cached check that this primary could be fenced, still applies to
 // the observed mysqld. A success lasts as long as that mysqld process runs. A failure lasts for precheckInterval.
 func (r *Reconciler) precheckIsCurrent(obs *state.Observation) bool {
-	if !state.SameStart(r.precheck.serverStart, obs.StartedAt) {
+	if !r.precheck.run.Same(obs.Run()) {
 		return false
 	}
 	if r.precheck.blocker.ID != "" {

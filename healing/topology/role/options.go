@@ -143,8 +143,8 @@ type Options struct {
 	Addresses func() map[string]string
 	// TriggerProbe makes the watchdog loop probe mysqld now.
 	TriggerProbe func()
-	// OnConfirmed tells the [Confirmer] that the record is confirmed for the mysqld with this start time.
-	OnConfirmed func(started time.Time)
+	// OnConfirmed tells the [Confirmer] that the record is confirmed for this run of mysqld.
+	OnConfirmed func(state.Run)
 
 	// InitialState is what the previous sidecar process saved.
 	InitialState PersistentState

@@ -74,10 +74,11 @@ func New(opts Options) *Reconciler {
 // map afterwards.
 func (r *Reconciler) SetLogins(logins map[string]model.LoginOutcome) { r.logins.Store(&logins) }
 
-// WritableRestoredFor returns the start time of the mysqld that this sidecar made writable after a restart. It is zero
+// WritableRestoredFor returns the mysqld that this sidecar made writable after a restart. It is zero
 // if there is none, or if the server was set read-only since.
-func (r *Reconciler) WritableRestoredFor() time.Time {
-	return r.savedSnapshot.Load().WritableRestoredFor.Time
+func (r *Reconciler) WritableRestoredFor() state.Run {
+	saved := r.savedSnapshot.Load()
+	return state.Run{RunID: saved.WritableRestoredRun, ServerStart: saved.WritableRestoredFor}
 }
 
 // Notify passes the result of a probe of mysqld to Run and to the semi-sync controller. It does not block: the
@@ -270,6 +271,9 @@ func (r *Reconciler) proposePrimary(
 func (r *Reconciler) propose(ctx context.Context, record *state.PrimaryRecord, next state.PrimaryRecord) error {
 	ctx, cancel := context.WithTimeout(ctx, quorumTimeout)
 	defer cancel()
+	if next.Node != record.Node {
+		next.EarlierRuns = r.opts.View().RunsBefore(time.Now())
+	}
 	return r.opts.Consensus.UpdatePrimary(ctx, record.Epoch, withManagedSettings(next))
 }
 

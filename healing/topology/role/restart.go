@@ -41,8 +41,8 @@ type restartCheck struct {
 	coldStart bool // its sidecar was restarted too, and may not know its last transactions
 	crashLoop bool // it has crashed repeatedly
 
-	hadLosslessSemiSync bool          // semi-sync protected every commit when the primary was last seen writable
-	downFor             time.Duration // the time since then
+	hadLosslessSemiSync bool      // semi-sync protected every commit when the primary was last seen writable
+	writableAt          time.Time // when that was
 
 	forgotten   string   // transactions that the primary had and now lacks, whether or not a replica has them
 	unreachable []string // nodes whose server could not be compared
@@ -85,18 +85,18 @@ func (r *Reconciler) compareRestart(
 
 	// The primary is observed last: an account that bypasses read_only may be writing to it.
 	primary := r.opts.Server.Observe(ctx)
-	if !primary.Reachable || !state.SameStart(primary.StartedAt, obs.StartedAt) {
+	if !primary.Reachable || !primary.Run().Same(obs.Run()) {
 		return nil, errors.New("mysqld does not answer, or was restarted again")
 	}
 
 	check := &restartCheck{failoverPlan: plan, primary: &primary, crashed: crash.ID != ""}
 	check.crashLoop = r.opts.CrashLoop().ID != "" && !obs.MadeReadOnly
 	check.coldStart = !r.lastWritableObs.Reachable && !obs.MadeReadOnly
-	if seen := r.lastWritableObs; seen.Reachable && !state.SameStart(seen.StartedAt, obs.StartedAt) {
+	if seen := r.lastWritableObs; seen.Reachable && !seen.Run().Same(obs.Run()) {
 		wasActive := seen.SemiSync.On && !seen.SemiSync.FellBackToAsync && !plan.failoverSuspended()
 		lease := leased.Lease
 		check.hadLosslessSemiSync = wasActive && lease.SemiSyncOutlasts(restartWait) && !lease.ExposesWaitingCommits()
-		check.downFor = time.Since(seen.At)
+		check.writableAt = seen.At
 	}
 
 	if err := check.findAhead(); err != nil {
@@ -339,8 +339,8 @@ func (r *Reconciler) checkRestart(ctx context.Context, record *state.PrimaryReco
 	if err != nil {
 		return err
 	}
-	if !state.SameStart(r.restartTimer.serverStart, obs.StartedAt) {
-		r.restartTimer = restartTimer{serverStart: obs.StartedAt, since: time.Now()}
+	if !r.restartTimer.run.Same(obs.Run()) {
+		r.restartTimer = restartTimer{run: obs.Run(), since: time.Now()}
 	}
 
 	handOver, blocker := check.decide(time.Since(r.restartTimer.since))
@@ -358,8 +358,8 @@ func (r *Reconciler) checkRestart(ctx context.Context, record *state.PrimaryReco
 
 // restartTimer measures how long a restarted primary has been kept read-only.
 type restartTimer struct {
-	serverStart time.Time // identifies the mysqld
-	since       time.Time // its first check
+	run   state.Run
+	since time.Time // its first check
 }
 
 // revokeHandOver cancels this node's earlier proposal of a new primary, if the outcome of that proposal is unknown. The
@@ -449,8 +449,12 @@ func (c *restartCheck) successorHasAll() bool {
 	if len(c.unreachable) > 0 || c.successor.Unverified() || !c.hadLosslessSemiSync {
 		return false
 	}
+	earlier := c.view.RunsBefore(c.writableAt)
 	return !slices.ContainsFunc(c.ranking, func(replica *promotion.Candidate) bool {
-		return c.uptimeOf(replica) < c.downFor+time.Second
+		if replica.Observation.RunID == "" {
+			return c.uptimeOf(replica) < time.Since(c.writableAt)+time.Second
+		}
+		return !earlier.Has(replica.Name, replica.Observation.RunID)
 	})
 }
 

@@ -86,7 +86,7 @@ func (r *Reconciler) checkNotReliedOn(record *state.PrimaryRecord) error {
 	entry := managed.Find(r.opts.Node)
 	primary := r.opts.View().Nodes[record.Node]
 	switch {
-	case entry == nil, entry.Leaving && entry.ServerStart.IsZero():
+	case entry == nil, entry.Leaving && !entry.Known():
 		return nil
 	case managed.Mode == state.SemiSyncStrict && primary.Alive && primary.Writable:
 		return model.ErrLastAcknowledger

@@ -113,7 +113,7 @@ func (f *switchoverFacts) semiSyncAfterSwitchover(record *state.PrimaryRecord) *
 		Flavor:    primary.Flavor,
 		Nodes:     len(f.nodes),
 		Replicas:  f.nodesToRepoint(),
-		Demoted:   &state.Acknowledger{Node: f.self, ServerStart: state.StampOf(primary.StartedAt)},
+		Demoted:   &state.Acknowledger{Node: f.self, Run: primary.Run()},
 	})
 }
 

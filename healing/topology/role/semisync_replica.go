@@ -182,7 +182,7 @@ func (r *Reconciler) describeReplicaSide(
 		return status
 	}
 
-	status.ServerStart = state.StampOf(obs.StartedAt)
+	status.Run = obs.Run()
 	status.Off = !obs.MayAcknowledge()
 	status.Connected = replication.ConnectedTo(record.ServerUUID, obs)
 	status.Acknowledging = status.Connected && obs.SemiSync.Replica
@@ -201,9 +201,9 @@ func (r *Reconciler) describeReplicaSide(
 // whether it has. It returns false if mysqld has restarted since the observation obs, or has no source.
 func (r *Reconciler) awaitReceived(ctx context.Context, position string, obs state.Observation) bool {
 	deadline := time.Now().Add(semisync.PositionWait)
-	started := obs.StartedAt
+	run := obs.Run()
 
-	for pause := serverPollInterval; obs.Source() != nil && state.SameStart(started, obs.StartedAt); pause *= 2 {
+	for pause := serverPollInterval; obs.Source() != nil && run.Same(obs.Run()); pause *= 2 {
 		received, err := gtidset.Union(obs.Executed, obs.Source().Retrieved)
 		if err != nil {
 			return false

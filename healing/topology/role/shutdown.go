@@ -42,25 +42,25 @@ const (
 // plannedStop remembers that a mysqld is about to be stopped. It ends when that process does, or after a timeout in
 // case the stop never comes.
 type plannedStop struct {
-	mu          sync.Mutex
-	serverStart time.Time // identifies the mysqld; zero if no stop is planned
-	until       time.Time
-	rejoin      func() // lets the node acknowledge commits again; may be nil
+	mu     sync.Mutex
+	run    state.Run // zero if no stop is planned
+	since  time.Time
+	rejoin func() // lets the node acknowledge commits again; may be nil
 }
 
-// begin notes that the mysqld with this start time is about to be stopped.
-func (p *plannedStop) begin(serverStart time.Time) {
+// begin notes that this mysqld is about to be stopped.
+func (p *plannedStop) begin(run state.Run) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.serverStart = serverStart
-	p.until = time.Now().Add(2 * ShutdownTimeout)
+	p.run = run
+	p.since = time.Now()
 }
 
 // pending reports whether a stop of mysqld has been announced and has not ended yet.
 func (p *plannedStop) pending() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.serverStart.IsZero()
+	return p.run.Known()
 }
 
 // rejoinAtEnd arranges for the function rejoin to be called when the planned stop of mysqld has ended. That function
@@ -69,7 +69,7 @@ func (p *plannedStop) pending() bool {
 func (p *plannedStop) rejoinAtEnd(rejoin func()) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.serverStart.IsZero() || p.rejoin != nil {
+	if !p.run.Known() || p.rejoin != nil {
 		rejoin()
 		return
 	}
@@ -81,12 +81,12 @@ func (p *plannedStop) rejoinAtEnd(rejoin func()) {
 func (p *plannedStop) endIfOver(obs *state.Observation) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	restarted := obs.Reachable && obs.StartedAt.After(p.serverStart) && !state.SameStart(obs.StartedAt, p.serverStart)
-	if p.serverStart.IsZero() || !restarted && time.Now().Before(p.until) {
+	restarted := obs.Reachable && obs.At.After(p.since) && !p.run.Same(obs.Run())
+	if !p.run.Known() || !restarted && time.Since(p.since) < 2*ShutdownTimeout {
 		return
 	}
 
-	p.serverStart = time.Time{}
+	p.run = state.Run{}
 	if p.rejoin != nil {
 		p.rejoin()
 		p.rejoin = nil
@@ -108,7 +108,7 @@ func (r *Reconciler) PrepareShutdown(ctx context.Context, handOver bool) model.S
 	if !obs.Reachable || r.opts.OutOfService() {
 		return model.ShutdownResult{}
 	}
-	r.plannedStop.begin(obs.StartedAt)
+	r.plannedStop.begin(obs.Run())
 	if !handOver {
 		return model.ShutdownResult{}
 	}

@@ -15,8 +15,9 @@ type PersistentState struct {
 	Async bool `json:"async,omitempty"`
 	// ManualReadOnly is set if an operator has set the primary read-only. It then stays so after a restart.
 	ManualReadOnly bool `json:"held,omitempty"`
-	// WritableRestoredFor is the start time of the mysqld that this sidecar made writable after a restart. It is
-	// cleared when the server is set read-only.
+	// WritableRestoredRun and WritableRestoredFor, its start time, name the mysqld that this sidecar made writable after a
+	// restart. They are cleared when the server is set read-only.
+	WritableRestoredRun state.RunID `json:"reopened_run,omitempty"`
 	WritableRestoredFor state.Stamp `json:"reopened,omitzero"`
 
 	// Promoting is set from just before a role change makes the server writable until that change is done. If an
@@ -93,7 +94,7 @@ func (r *Reconciler) updateSavedState(record *state.PrimaryRecord, obs *state.Ob
 		saved.ManualReadOnly = true
 	}
 	if obs.MadeReadOnly {
-		saved.WritableRestoredFor = state.Stamp{}
+		saved.WritableRestoredRun, saved.WritableRestoredFor = "", state.Stamp{}
 	}
 
 	saved.Promoting = saved.Promoting && obs.Writable() && record != nil && record.Node != r.opts.Node

@@ -161,6 +161,7 @@ func estimateImpairmentTimes(cause state.Condition, lastCommit time.Time) (impai
 // server does not answer or is not writable. The field Final is provisional: it holds the current committed position,
 // and the method fence replaces it later.
 func (s *stepDown) readPositions(ctx context.Context) *state.StepDownServer {
+	began := time.Now()
 	readAt := s.opts.LeaseHolder.VoterTimes()
 
 	// The observation comes second, so that it shows whether semi-sync has protected all of these commits.
@@ -188,12 +189,14 @@ func (s *stepDown) readPositions(ctx context.Context) *state.StepDownServer {
 		AckWait:        time.Since(s.impairedAt),
 		Earlier:        earlier.gtids,
 		Committed:      committed,
+		EarlierRuns:    s.opts.View().RunsBefore(began),
 		ReadAt:         readAt,
 		Final:          &committed,
 	}
 	if server.SemiSyncActive && obs.SemiSync.Waiting > 0 && s.lease.ExposesWaitingCommits() {
 		server.Committed = server.Earlier // the position includes commits that still wait
 		server.CommittedOlderBy = time.Since(earlier.until)
+		server.EarlierRuns = s.opts.View().RunsBefore(earlier.until)
 		server.ReadAt = readAt.Add(-server.CommittedOlderBy)
 	}
 	return server
@@ -314,6 +317,7 @@ func (s *stepDown) fence(ctx context.Context) error {
 	if server == nil {
 		return nil
 	}
+	server.AckWait = time.Since(s.impairedAt)
 
 	// mysqld could not report its final position. The position from readPositions is still final if the disk has refused
 	// or held up every write, and the binary log has not grown. No commit can have completed since.

@@ -279,7 +279,7 @@ func (r *Reconciler) rollBackSwitchover(ctx context.Context, record *state.Prima
 	outcome := "is writable again"
 	r.markPromoting()
 	obs := r.opts.Server.Observe(ctx)
-	if obs.Reachable && !state.SameStart(obs.StartedAt, r.lastWritableObs.StartedAt) {
+	if obs.Reachable && !obs.Run().Same(r.lastWritableObs.Run()) {
 		outcome = "was restarted, and is made writable once it has been checked"
 	} else if err := r.setServerWritable(ctx, record.RoleChange.SemiSync); err != nil {
 		outcome = fmt.Sprintf("will be made writable as soon as possible (%v)", err)

@@ -249,7 +249,7 @@ func (r *Reconciler) restoreWritable(ctx context.Context, record *state.PrimaryR
 
 	saved := r.saved
 	if !obs.Writable() && !obs.MadeReadOnly {
-		saved.WritableRestoredFor = state.StampOf(obs.StartedAt)
+		saved.WritableRestoredRun, saved.WritableRestoredFor = obs.RunID, state.StampOf(obs.StartedAt)
 		r.save(saved)
 	}
 	if err := r.setServerWritable(ctx, r.semiSyncOf(record)); err != nil {
@@ -257,7 +257,7 @@ func (r *Reconciler) restoreWritable(ctx context.Context, record *state.PrimaryR
 	}
 
 	r.startScheduler(ctx, record)
-	r.opts.OnConfirmed(obs.StartedAt)
+	r.opts.OnConfirmed(obs.Run())
 	r.opts.Logger.Info("made the primary writable")
 	return nil
 }
@@ -388,7 +388,7 @@ func (r *Reconciler) SetWritable(ctx context.Context, noMajority bool) error {
 		}
 
 		if record.Stage() == state.StagePromoting {
-			r.opts.OnConfirmed(obs.StartedAt)
+			r.opts.OnConfirmed(obs.Run())
 			_, _, err := r.activatePrimary(ctx, record, &obs)
 			return err
 		}

@@ -66,7 +66,7 @@ func obstaclesOf(node string, status model.SemiSyncStatus, err error) []model.Se
 	case err != nil:
 		obstacle.Reason = "the sidecar on " + node + " is unreachable"
 		obstacle.Fix = "start resilver on " + node + ", or restore the network"
-	case status.ServerStart.IsZero():
+	case !status.Known():
 		obstacle.Reason = "mysqld on " + node + " is not responding"
 		obstacle.Fix = "start mysqld on " + node
 	default:

@@ -33,7 +33,7 @@
 // is stopped or blocked is removed while enough others acknowledge, and is added again as a last resort.
 //
 // MariaDB discards the relay log when its receiver restarts beside a stopped applier. To leave, such a replica only
-// stops the receiver, and starts it after its removal. To join, it is recorded without a ServerStart until it has fetched
+// stops the receiver, and starts it after its removal. To join, it is recorded without a Run until it has fetched
 // its relay log again.
 //
 // A receiver that waits for disk space cannot be stopped. That replica disables semi-sync for later connections, and the

@@ -70,7 +70,7 @@ func (s *situation) withImmediateChanges(current *state.ManagedSemiSync) *state.
 // considerLeaving decides whether node should stop acknowledging commits. If so, it sets the node's Leaving flag in
 // next, the planned semi-sync record. If the node stops for a rebuild or repair (Healing), it also lowers next.WaitFor
 // to fit the remaining replicas. A node that has lost its relay log in a restart can go on acknowledging.
-// considerLeaving then clears its ServerStart, which tells a failover not to rely on that log.
+// considerLeaving then clears its Run, which tells a failover not to rely on that log.
 func (s *situation) considerLeaving(next *state.ManagedSemiSync, node string) {
 	entry := next.Find(node)
 	status, answered := s.statuses[node]
@@ -88,11 +88,11 @@ func (s *situation) considerLeaving(next *state.ManagedSemiSync, node string) {
 		entry.Leaving = true
 		next.WaitFor = min(next.WaitFor, max(remaining, s.mode.MinWaitFor()))
 
-	case status.MustRefetch && state.SameStart(entry.ServerStart.Time, status.ServerStart.Time):
+	case status.MustRefetch && entry.Same(status.Run):
 		entry.Leaving = true // it can join again once its relay log is no longer needed
 
-	case status.MustRefetch && !entry.ServerStart.IsZero():
-		entry.ServerStart = state.Stamp{} // the recorded process and its relay log are gone
+	case status.MustRefetch && entry.Known():
+		entry.Run = state.Run{} // the recorded process and its relay log are gone
 
 	case answered && !s.shouldAcknowledge(next, node) && !s.neededAsLastResort(next, node):
 		// An ineligible replica is still a second copy of each commit, so it stays unless it can be spared.
@@ -104,7 +104,7 @@ func (s *situation) considerLeaving(next *state.ManagedSemiSync, node string) {
 // considerJoining decides whether node should start acknowledging commits, and updates next, the planned semi-sync
 // record. The node starts if it is connected, has caught up and is needed. A node on which semi-sync was enabled
 // outside resilver is added to next in any case. A node that next already requires to acknowledge is left alone. A node
-// that was told to stop (Leaving) may be about to discard its relay log. considerJoining then clears its ServerStart,
+// that was told to stop (Leaving) may be about to discard its relay log. considerJoining then clears its Run,
 // which tells a failover not to rely on that log.
 func (s *situation) considerJoining(next *state.ManagedSemiSync, node string) {
 	if next.MustAcknowledge(node) {
@@ -114,21 +114,21 @@ func (s *situation) considerJoining(next *state.ManagedSemiSync, node string) {
 	status := s.statuses[node]
 	wanted := s.shouldAcknowledge(next, node) || s.neededAsLastResort(next, node)
 	joins := status.Connected && status.HasPosition && !status.Healing && wanted
-	mustKeepRelayLog := entry != nil && status.MustRefetch && state.SameStart(entry.ServerStart.Time, status.ServerStart.Time)
+	mustKeepRelayLog := entry != nil && status.MustRefetch && entry.Same(status.Run)
 
 	switch {
-	case entry == nil && !status.Off && !status.ServerStart.IsZero():
+	case entry == nil && !status.Off && status.Known():
 		// Semi-sync was enabled outside resilver, and the node may have acknowledged commits.
 		next.Put(state.Acknowledger{Node: node, Leaving: !joins})
 	case joins && status.MustRefetch && !mustKeepRelayLog:
 		next.Put(state.Acknowledger{Node: node})
 	case entry == nil && joins:
-		next.Put(state.Acknowledger{Node: node, ServerStart: status.ServerStart})
+		next.Put(state.Acknowledger{Node: node, Run: status.Run})
 	case entry == nil:
 	case joins && !mustKeepRelayLog:
 		entry.Leaving = false
 	case status.Discarding, status.MustRefetch && !status.Connected: // an operator's START REPLICA would discard the relay log too
-		entry.ServerStart = state.Stamp{}
+		entry.Run = state.Run{}
 	}
 }
 
@@ -182,7 +182,7 @@ func (s *situation) waitFor(next *state.ManagedSemiSync) int {
 }
 
 // withConfirmedChanges returns a copy of the semi-sync record, updated with what the replicas have confirmed. It
-// removes the replicas that were told to stop acknowledging commits and have done so. It notes the new start time of
+// removes the replicas that were told to stop acknowledging commits and have done so. It notes the new run of
 // replicas that have restarted. It also raises Guaranteed, the number of replicas that are known to have every
 // acknowledged commit. Before saving the result, the caller must check that this many replicas have received the
 // primary's current position; see Controller.requireReceived.
@@ -191,12 +191,12 @@ func (s *situation) withConfirmedChanges(current *state.ManagedSemiSync) *state.
 
 	for _, entry := range current.Acknowledgers {
 		status := s.statuses[entry.Node]
-		keepsRelayLog := !status.ServerStart.IsZero() && !status.MustRefetch
+		keepsRelayLog := status.Known() && !status.MustRefetch
 		switch {
 		case entry.Leaving && s.confirmedOff(entry.Node):
 			next.Remove(entry.Node)
-		case !entry.Leaving && keepsRelayLog && !state.SameStart(entry.ServerStart.Time, status.ServerStart.Time):
-			next.Find(entry.Node).ServerStart = status.ServerStart
+		case !entry.Leaving && keepsRelayLog && s.needsNewRun(entry, status.Run):
+			next.Find(entry.Node).Run = status.Run
 		}
 	}
 
@@ -205,6 +205,12 @@ func (s *situation) withConfirmedChanges(current *state.ManagedSemiSync) *state.
 		next.Guaranteed = max(next.Guaranteed, provable)
 	}
 	return next
+}
+
+// needsNewRun reports whether an entry does not name the process that now runs on its node. An entry of release 0.6 gets
+// its ID once no Raft leader can drop that again.
+func (s *situation) needsNewRun(entry state.Acknowledger, run state.Run) bool {
+	return !entry.Same(run) || entry.RunID == "" && run.RunID != "" && s.view.AllOfThisRelease()
 }
 
 // confirmedOff reports whether a node that was told to stop acknowledging commits is known to have stopped.
