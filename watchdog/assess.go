@@ -7,14 +7,17 @@ import (
 
 	"resilver/config"
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
 )
 
-// assess updates the node's state from the result of a probe. If a rebuild has ended since the last call, it first
+// assessSnapshot updates the node's state from a snapshot. If a rebuild has ended since the last call, it first
 // records that rebuild's outcome. The parameter primary is the Raft record of the primary as it was before the probe.
 // Its epoch (version number) goes into this node's reports, which must never claim a newer epoch than the probe
 // reflects.
-func (l *Loop) assess(obs state.Observation, primary *state.PrimaryRecord, now time.Time) {
+func (l *Loop) assessSnapshot(snapshot *pass.Snapshot, primary *state.PrimaryRecord) {
+	obs, now := snapshot.Local, snapshot.Now
+
 	// Only this goroutine writes lastRebuildEnd, so it may read it without the lock.
 	lastRebuild := l.opts.Healer.Last()
 	rebuildEnded := lastRebuild.Outcome != "" && lastRebuild.Ended != l.lastRebuildEnd
@@ -22,7 +25,7 @@ func (l *Loop) assess(obs state.Observation, primary *state.PrimaryRecord, now t
 	if rebuildEnded {
 		verified = callOptional(l.opts.VerifiedSeries)
 	}
-	inputs := l.assessmentInputs(obs)
+	inputs := l.assessmentInputs(snapshot)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -41,6 +44,7 @@ func (l *Loop) assess(obs state.Observation, primary *state.PrimaryRecord, now t
 		obs.Sources[0].Lag = l.state.Lag
 	}
 	l.obs = obs.WithLostSettings(&l.lastReachable)
+	l.opts.Latest.Set(l.obs, l.state)
 	l.purgeDeadline = model.PurgeTime(inputs.View, l.opts.Node, inputs.MaxReportAge)
 	if primary != nil {
 		l.epoch = primary.Epoch
@@ -57,13 +61,14 @@ func (l *Loop) assess(obs state.Observation, primary *state.PrimaryRecord, now t
 // neither. Callers use it as the last check before an action.
 func (l *Loop) Reassess(ctx context.Context) (state.Observation, state.State) {
 	obs := l.opts.Prober.Observe(ctx)
-	inputs := l.assessmentInputs(obs)
+	snapshot := l.takeSnapshot(obs, time.Now())
+	inputs := l.assessmentInputs(&snapshot)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
 	inputs.LastReachable = l.lastReachable
-	current, _ := state.Assess(l.memory, inputs, time.Now())
+	current, _ := state.Assess(l.memory, inputs, snapshot.Now)
 	return obs, current
 }
 
@@ -76,31 +81,33 @@ func (l *Loop) RecordReadOnly(lastProbe state.Observation) {
 	l.memory.RecordReadOnly(lastProbe)
 }
 
-// assessmentInputs collects the inputs of [state.Assess] that come from other components of the sidecar. The caller
-// must not hold l.mu, because those components may call the loop.
-func (l *Loop) assessmentInputs(obs state.Observation) state.Inputs {
-	p := l.opts.Policy()
+// assessmentInputs derives the inputs of [state.Assess] from a snapshot. The caller must not hold l.mu.
+func (l *Loop) assessmentInputs(s *pass.Snapshot) state.Inputs {
+	obs := &s.Local
 	inputs := state.Inputs{
-		Current:        obs,
-		View:           l.opts.Cluster.View(),
-		Cluster:        l.opts.Leases.State().ClusterRecord(l.opts.Node),
-		BootedAt:       l.opts.BootTime,
-		Limits:         l.opts.Limits(),
-		DataConditions: callOptional(l.opts.DataConditions),
+		Current:         s.Local,
+		View:            s.View,
+		Cluster:         s.Cluster.ClusterRecord(l.opts.Node),
+		BootedAt:        l.opts.BootTime,
+		Limits:          l.opts.Limits(),
+		DataConditions:  s.DataConditions,
+		ThreadHolders:   s.ThreadHolders,
+		LeftBehind:      s.LeftBehind,
+		PrimaryLinkDown: s.PrimaryLinkDown,
+		FirstStart:      s.FirstStart,
+		Fenced:          s.Fenced,
 	}
-	inputs.MaxReportAge = p.MaxReportAge
-	inputs.AutoRepoint = p.Follow == config.FollowAuto && !p.ObserveOnly()
-	inputs.RepointAfter = p.BrokenFor
+	inputs.MaxReportAge = s.Policy.MaxReportAge
+	inputs.AutoRepoint = s.Policy.Follow == config.FollowAuto && !s.Policy.ObserveOnly()
+	inputs.RepointAfter = s.Policy.BrokenFor
 
 	// If this sidecar made mysqld writable again after a restart, that does not count as a promotion.
-	if l.opts.WritableRestoredFor != nil && l.opts.WritableRestoredFor().Same(obs.Run()) {
+	if s.WritableRestoredFor.Known() && s.WritableRestoredFor.Same(obs.Run()) {
 		inputs.Current.MadeWritable = false
 	}
-	inputs.RoleConditions = callOptional(l.opts.RoleConditions)
-	inputs.ThreadHolders = callOptional(l.opts.ThreadHolders)
-	inputs.LeftBehind = callOptional(l.opts.LeftBehind)
-	inputs.PrimaryLinkDown = callOptional(l.opts.PrimaryLinkDown)
-	inputs.FirstStart = callOptional(l.opts.FirstStart)
+	for _, check := range l.opts.Checks {
+		inputs.RoleConditions = append(inputs.RoleConditions, check(s)...)
+	}
 
 	wiped := l.opts.Healer.Wiped()
 	switch {
@@ -108,7 +115,7 @@ func (l *Loop) assessmentInputs(obs state.Observation) state.Inputs {
 		if obs.OfflineMode {
 			inputs.LeftOfflineBy = l.opts.Healer.LeftOfflineBy(obs.Datadir)
 		}
-	case callOptional(l.opts.NoData):
+	case s.NoData:
 		inputs.Empty.ID = state.NoData
 	case wiped != nil:
 		inputs.Empty = wiped.Condition()

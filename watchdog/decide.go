@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
@@ -35,9 +36,9 @@ type RebuildPlan struct {
 // repoint also needs [Loop.Evaluate], which is run only if this decision passes. The function stores the decision in
 // l.decision for display, but keeps a more detailed one that Evaluate has stored. It also resets the wait for a donor
 // once no rebuild or repoint is due.
-func (l *Loop) decideWithoutQueries(now time.Time) model.Decision {
-	input := l.policyInput()
-	decision := policy.Decide(input, now)
+func (l *Loop) decideWithoutQueries(snapshot *pass.Snapshot) model.Decision {
+	input := l.policyInput(snapshot.View, snapshot.Cluster, snapshot.Policy)
+	decision := policy.Decide(input, snapshot.Now)
 
 	// A finished clone that waits to be swapped in has its own safety checks, which Evaluate runs. Only a restart of
 	// replication or a refetch of the relay log takes precedence over it.
@@ -107,7 +108,7 @@ func (l *Loop) Evaluate(ctx context.Context, req policy.RebuildRequest) (model.D
 	}
 
 	facts := l.opts.Gatherer.GatherFacts(ctx, l.opts.Cluster.View(), req)
-	input := l.policyInput()
+	input := l.policyInput(l.opts.Cluster.View(), l.opts.Leases.State(), l.opts.Policy())
 	if facts.Self.Reachable && needsFreshCause(input.State, req) {
 		probeCtx, cancel := context.WithTimeout(ctx, l.opts.Timeout)
 		_, input.State = l.Reassess(probeCtx)
@@ -142,7 +143,7 @@ func needsFreshCause(last state.State, req policy.RebuildRequest) bool {
 
 // policyInput returns the input from which [policy.Decide] chooses an automatic remedy for this node. The field Facts
 // stays nil, because filling it requires querying the servers.
-func (l *Loop) policyInput() policy.Input {
+func (l *Loop) policyInput(view state.View, cluster model.ConsensusState, p policy.Policy) policy.Input {
 	l.mu.Lock()
 	current := l.state
 	donorWaitExpired := !l.donorWaitSince.IsZero() && time.Since(l.donorWaitSince) > maxDonorWait
@@ -155,9 +156,9 @@ func (l *Loop) policyInput() policy.Input {
 		UpstreamFault:    upstream,
 		DonorWaitExpired: donorWaitExpired,
 		Wiped:            l.opts.Healer.Wiped(),
-		View:             l.opts.Cluster.View(),
-		Lease:            l.opts.Leases.State(),
-		Policy:           l.opts.Policy(),
+		View:             view,
+		Lease:            cluster,
+		Policy:           p,
 	}
 }
 

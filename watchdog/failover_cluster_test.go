@@ -14,6 +14,7 @@ import (
 
 	"resilver/config"
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/policy"
 	. "resilver/watchdog/policy/policytest"
 	"resilver/watchdog/state"
@@ -83,7 +84,7 @@ func newFailoverCluster(nodes int, machines, archives bool) *failoverCluster {
 
 func (n *failoverNode) startSidecar() {
 	policy := failoverClusterPolicy.WithArchive(n.archives)
-	opts := LoopOptions{Node: n.name, Interval: time.Second, Timeout: time.Second, Policy: Fixed(policy), Limits: Fixed(state.Limits{MaxLag: time.Minute, StableAfter: 3 * time.Second}),
+	opts := LoopOptions{Latest: pass.NewLatest(), Node: n.name, Interval: time.Second, Timeout: time.Second, Policy: Fixed(policy), Limits: Fixed(state.Limits{MaxLag: time.Minute, StableAfter: 3 * time.Second}),
 		Prober: n, Cluster: n, Leases: n, Gatherer: n, Healer: n, Remediator: n, SavedObservation: n.lastSeen, BootTime: n.bootTime, SaveObservation: func(o state.Observation, _ state.Role) { n.lastSeen = o },
 		Logger: slog.New(slog.DiscardHandler)}
 	enforcer := addRoleParts(&opts, func(_ context.Context, opened bool) error {

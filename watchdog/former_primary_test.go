@@ -11,6 +11,7 @@ import (
 	"resilver/config"
 	"resilver/healing/topology/role"
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/policy"
 	. "resilver/watchdog/policy/policytest"
 	"resilver/watchdog/state"
@@ -41,11 +42,16 @@ func (f *fakeCollaborators) Observe(context.Context) state.Observation { return 
 
 func (f *fakeCollaborators) newLoop(p policy.Policy) *Loop {
 	p.MaxReportAge = Broken().Policy.MaxReportAge
-	opts := LoopOptions{Node: "db1", Policy: Fixed(p), Limits: Fixed(state.Limits{}), Cluster: f, Leases: f, Healer: f, Prober: f, Logger: slog.New(slog.DiscardHandler)}
+	opts := LoopOptions{Latest: pass.NewLatest(), Node: "db1", Policy: Fixed(p), Limits: Fixed(state.Limits{}), Cluster: f, Leases: f, Healer: f, Prober: f, Logger: slog.New(slog.DiscardHandler)}
 	enforcer := addRoleParts(&opts, func(context.Context, bool) error { f.readOnlyCalls++; return f.setReadOnly() })
 	l := &Loop{opts: opts}
 	enforcer.Loop = l
 	return l
+}
+
+// assess does the first half of a pass, with the given probe.
+func (l *Loop) assess(obs state.Observation, primary *state.PrimaryRecord, now time.Time) {
+	l.assessSnapshot(new(l.takeSnapshot(obs, now)), primary)
 }
 
 // addRoleParts completes opts with the real enforcer and confirmer. The caller sets the enforcer's Loop.

@@ -4,16 +4,18 @@ import (
 	"context"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
 )
 
 // Loop probes mysqld, decides and acts, once every interval.
 type Loop struct {
-	opts     LoopOptions
-	probeNow chan struct{} // buffers one request for an early pass
+	opts    LoopOptions
+	polling []atomic.Bool // by index in opts.Pollers: the last call still runs
 
 	// mu guards all remaining fields. Methods whose name ends in Locked need it held.
 	mu sync.Mutex
@@ -55,11 +57,11 @@ func NewLoop(opts LoopOptions) (*Loop, error) {
 
 	saved := opts.SavedObservation
 	saved.RunID, saved.StartedAt = "", time.Time{} // mysqld may have restarted since
-	initial := state.State{Role: state.RoleUnknown}.With(state.Condition{ID: state.NotProbedYet})
+	initial := opts.Latest.State()
 
 	l := &Loop{
 		opts:               opts,
-		probeNow:           make(chan struct{}, 1),
+		polling:            make([]atomic.Bool, len(opts.Pollers)),
 		state:              initial,
 		memory:             state.RestoreMemory(saved),
 		lastReachable:      saved,
@@ -86,14 +88,14 @@ func (l *Loop) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-l.probeNow:
+		case <-l.opts.Latest.Triggered():
 		case <-time.After(jittered):
 		}
 	}
 }
 
-// runOnce runs one iteration of the loop: it probes mysqld, updates and publishes the node's state, and starts a remedy
-// if one is due. Everything after the probe that may block runs as a background task, so that reports stay current.
+// runOnce runs one pass: it takes a snapshot, updates and publishes the node's state, and starts a remedy if one is due.
+// Everything after the probe that may block runs as a background task, so that reports stay current.
 func (l *Loop) runOnce(ctx context.Context, tasks *sync.WaitGroup) {
 	// Observe.
 	wasBusy := l.IgnoresProbes()
@@ -104,21 +106,24 @@ func (l *Loop) runOnce(ctx context.Context, tasks *sync.WaitGroup) {
 	if ctx.Err() != nil {
 		return
 	}
+	snapshot := l.takeSnapshot(obs, time.Now())
+	now := snapshot.Now
 
 	// Assess and publish.
-	now := time.Now()
 	if !wasBusy && !l.IgnoresProbes() {
-		l.assess(obs, primary, now)
+		l.assessSnapshot(&snapshot, primary)
 	}
-	l.opts.Cluster.Publish(l.Report())
+	report := l.reportWith(&snapshot.Facts)
+	l.opts.Cluster.Publish(report)
+	snapshot.View = snapshot.View.WithOwnReport(report)
 
 	// Keep writers away from a server that may not be the primary.
 	l.confirmPrimary(ctx, tasks)
 	l.opts.Enforcer.Enforce(ctx, tasks)
 
-	// Decide.
-	decision := l.decideWithoutQueries(now)
-	l.notifyObserver()
+	// Decide, and hand the result to the other components.
+	decision := l.decideWithoutQueries(&snapshot)
+	l.distribute(ctx, tasks, snapshot)
 
 	// Act.
 	if !l.claimAttempt(decision, now) {
@@ -131,19 +136,37 @@ func (l *Loop) runOnce(ctx context.Context, tasks *sync.WaitGroup) {
 	}
 }
 
-// notifyObserver passes the last probe, state and decision to the OnObservation callback, if there is one.
-func (l *Loop) notifyObserver() {
-	if l.opts.OnObservation == nil {
-		return
+// takeSnapshot reads all that a pass needs besides the probe obs. The caller must not hold l.mu.
+func (l *Loop) takeSnapshot(obs state.Observation, now time.Time) pass.Snapshot {
+	return pass.Snapshot{
+		Now:     now,
+		Local:   obs,
+		View:    l.opts.Cluster.View(),
+		Cluster: l.opts.Leases.State(),
+		Policy:  l.opts.Policy(),
+		Facts:   callOptional(l.opts.Facts),
 	}
+}
 
+// distribute calls the observers with the result of a pass, and starts the pollers that are idle.
+func (l *Loop) distribute(ctx context.Context, tasks *sync.WaitGroup, snapshot pass.Snapshot) {
+	result := &pass.Result{Snapshot: snapshot, Rebuild: l.opts.Healer.Progress()}
+	result.Serving = l.servingIn(snapshot.View, func() model.ConsensusState { return snapshot.Cluster })
 	l.mu.Lock()
-	obs := l.obs
-	current := l.state
-	decision := l.decision
+	result.Local, result.State, result.Decision = l.obs, l.state, l.decision
 	l.mu.Unlock()
 
-	l.opts.OnObservation(obs, current, decision)
+	for _, observe := range l.opts.Observers {
+		observe(result)
+	}
+	for i, poll := range l.opts.Pollers {
+		if l.polling[i].CompareAndSwap(false, true) {
+			tasks.Go(func() {
+				defer l.polling[i].Store(false)
+				poll(ctx, result)
+			})
+		}
+	}
 }
 
 // claimAttempt reports whether an attempt to heal may start now. If so, it sets l.attempting, which
@@ -172,27 +195,14 @@ func (l *Loop) claimAttempt(decision model.Decision, now time.Time) bool {
 	return true
 }
 
-// TriggerProbe makes the loop probe mysqld at once instead of after its usual interval, so that load balancers learn of
-// a change without delay.
-func (l *Loop) TriggerProbe() {
-	select {
-	case l.probeNow <- struct{}{}:
-	default:
-	}
-}
+// TriggerProbe makes the loop begin a pass at once.
+func (l *Loop) TriggerProbe() { l.opts.Latest.TriggerProbe() }
 
 // IgnoresProbes reports whether the loop currently discards the results of its probes. It does so while this sidecar is
 // busy changing mysqld, for a row repair or a role change. Replication threads that the sidecar has stopped would
 // otherwise look like a fault.
 func (l *Loop) IgnoresProbes() bool {
 	return callOptional(l.opts.Busy)
-}
-
-// LastObservation returns the last probe that was assessed, whether or not it succeeded.
-func (l *Loop) LastObservation() state.Observation {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.obs
 }
 
 // State returns this node's state as of the last assessed probe.

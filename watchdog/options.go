@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
@@ -73,6 +74,7 @@ type LoopOptions struct {
 	// Policy and Limits are functions because settings can change at run time.
 	Policy     func() policy.Policy
 	Limits     func() state.Limits
+	Latest     *pass.Latest
 	Prober     Prober
 	Cluster    model.Cluster
 	Leases     model.Leases
@@ -93,47 +95,22 @@ type LoopOptions struct {
 	SavedObservation state.Observation
 	// SaveObservation is called after each successful probe. It must not block.
 	SaveObservation func(state.Observation, state.Role)
-	// OnObservation is called in every pass.
-	OnObservation func(state.Observation, state.State, model.Decision)
 
 	// Busy reports whether this sidecar is briefly changing the server, for a row repair or a role
 	// change. Probes are ignored meanwhile, because the replication threads that it stops would look like a fault.
 	Busy func() bool
-	// DataConditions returns the problems that background checks have found in this node's data.
-	DataConditions func() []state.Condition
-	// ThreadHolders returns for what purpose resilver has taken control of each replication thread, if it has.
-	ThreadHolders func() state.ThreadHolders
-	// LeftBehind reports whether a role change could not repoint this replica.
-	LeftBehind func() bool
-	// VirtualIP returns whether this host has the virtual IP.
-	VirtualIP func() state.VirtualIPReport
-	// CloneObstacle returns what in the datadir prevents clones of this node, if anything does. It must not block.
-	CloneObstacle func() state.CloneObstacle
 	// Backup is reported to the other nodes. It changes only with a restart of the sidecar.
 	Backup state.BackupSettings
-	// RoleConditions returns the conditions that concern this node's role.
-	RoleConditions func() []state.Condition
-	// FirstStart returns the current stage of a container's first start.
-	FirstStart func() state.Condition
-	// NoData reports whether the datadir has not been initialised yet.
-	NoData func() bool
-	// WritableRestoredFor returns the mysqld that this sidecar made writable again
-	// after a restart. That counts as having started writable, not as a promotion.
-	WritableRestoredFor func() state.Run
 	// VerifiedSeries returns the release series for which a clone has been test-started here. It is
 	// called at startup and after each rebuild.
 	VerifiedSeries func() model.VerifiedSeries
 
-	// These supply fields of the [state.Report] that is sent to peers.
-	CurrentBinlog   func() string
-	Readiness       func() *state.Readiness
-	UpcomingPurges  func() map[string]state.Stamp
-	RowsVerifiedAt  func() state.Stamp
-	Dataless        func() model.DatalessGTIDs
-	CannotConnectTo func() string
-
-	// PrimaryLinkDown reports whether neither the primary's sidecar nor its SQL port can be reached.
-	PrimaryLinkDown func() bool
+	// Facts collects the other components' latest results for a snapshot. It must not wait for a hung disk.
+	Facts func() pass.Facts
+	// Checks return the conditions that concern this node's role. Their order breaks ties in severity.
+	Checks    []pass.Check
+	Observers []pass.Observer
+	Pollers   []pass.Poller
 }
 
 func (o *LoopOptions) validate() error {
@@ -143,7 +120,7 @@ func (o *LoopOptions) validate() error {
 	case o.Interval <= 0, o.Timeout <= 0:
 		return errors.New("watchdog loop: interval and timeout must be positive")
 	case o.Policy == nil, o.Limits == nil, o.Logger == nil,
-		o.Prober == nil, o.Cluster == nil, o.Leases == nil, o.Gatherer == nil,
+		o.Latest == nil, o.Prober == nil, o.Cluster == nil, o.Leases == nil, o.Gatherer == nil,
 		o.Healer == nil, o.Remediator == nil, o.Enforcer == nil, o.Confirmer == nil:
 		return errors.New("watchdog loop: a dependency is missing")
 	}

@@ -8,6 +8,7 @@ import (
 
 	"resilver/healing/topology/role"
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/policy"
 	. "resilver/watchdog/policy/policytest"
 	"resilver/watchdog/state"
@@ -47,7 +48,7 @@ func TestPrimaryIsConfirmedAfterAStart(t *testing.T) {
 	if no := f.primaryCheck(t, l); !strings.Contains(no, "no quorum") {
 		t.Errorf("and mysqld is started: %q", no)
 	}
-	again, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: l.opts.Logger, Policy: l.opts.Policy, Limits: l.opts.Limits,
+	again, err := NewLoop(LoopOptions{Latest: pass.NewLatest(), Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: l.opts.Logger, Policy: l.opts.Policy, Limits: l.opts.Limits,
 		Gatherer: struct{ Gatherer }{}, Remediator: struct{ model.Remediator }{},
 		Enforcer: l.opts.Enforcer, Confirmer: role.NewConfirmer(role.ConfirmerOptions{Consensus: f, Saved: state.Run{ServerStart: state.StampOf(Now)}, Logger: l.opts.Logger}),
 		SavedObservation: state.Observation{At: Now, Reachable: true, ServerUUID: "uuid-db1", StartedAt: Now}})
@@ -83,7 +84,7 @@ func TestReturnedPrimaryYieldsToManualPromotion(t *testing.T) {
 		want string
 	}{
 		"its own sidecar has made it writable": {func(f *fakeCollaborators) {
-			f.obs.MadeWritable, l.opts.WritableRestoredFor = true, Fixed(f.obs.Run())
+			f.obs.MadeWritable, l.opts.Facts = true, Fixed(pass.Facts{WritableRestoredFor: f.obs.Run()})
 		}, "db2"},
 		"another was made writable":             {func(*fakeCollaborators) {}, "db2"},
 		"one had been writable for long":        {func(f *fakeCollaborators) { Change(f.view, "db2", func(n *state.NodeView) { n.WritableSeconds = 1e6 }) }, ""},
@@ -112,7 +113,7 @@ func TestPromotionIsNoticedAfterSidecarRestart(t *testing.T) {
 		f.lease.FormerPrimaries = []string{"uuid-db1"}
 		Promote(f.view, "db2")
 		f.view.Primary = &state.PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2"}
-		l, err := NewLoop(LoopOptions{Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: old.opts.Logger, Policy: old.opts.Policy, Limits: old.opts.Limits,
+		l, err := NewLoop(LoopOptions{Latest: pass.NewLatest(), Node: "db1", Interval: 1, Timeout: 1, Prober: f, Cluster: f, Leases: f, Healer: f, Logger: old.opts.Logger, Policy: old.opts.Policy, Limits: old.opts.Limits,
 			Enforcer: old.opts.Enforcer, Confirmer: old.opts.Confirmer,
 			Gatherer: struct{ Gatherer }{}, Remediator: struct{ model.Remediator }{}, SavedObservation: state.Observation{At: Now, Reachable: true, ServerUUID: "uuid-db1", ReadOnly: closed}})
 		if err != nil {

@@ -6,18 +6,15 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
 )
 
 // Report returns this node's current gossip report.
-func (l *Loop) Report() state.Report {
-	// These may call the loop, so they run before it is locked.
+func (l *Loop) Report() state.Report { return l.reportWith(new(callOptional(l.opts.Facts))) }
+
+func (l *Loop) reportWith(facts *pass.Facts) state.Report {
 	rebuild := l.opts.Healer.Progress()
-	binlog := callOptional(l.opts.CurrentBinlog)
-	purges := callOptional(l.opts.UpcomingPurges)
-	rowsVerifiedAt := callOptional(l.opts.RowsVerifiedAt)
-	dataless := callOptional(l.opts.Dataless)
-	noData := callOptional(l.opts.NoData)
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -31,33 +28,37 @@ func (l *Loop) Report() state.Report {
 	report.Backup = l.opts.Backup
 	report.Epoch = l.epoch
 
-	report.Log = binlog
-	report.Purges = purges
-	report.NoData = noData && !report.Reachable
-	report.Dataless = state.LastGTIDsOf(dataless.GTIDs, report.ServerUUID)
-	report.CannotConnectTo = callOptional(l.opts.CannotConnectTo)
-	report.ThreadHolders = callOptional(l.opts.ThreadHolders)
-	report.VirtualIP = callOptional(l.opts.VirtualIP)
-	report.CloneObstacle = callOptional(l.opts.CloneObstacle)
-	report.Readiness = callOptional(l.opts.Readiness)
+	report.Log = facts.CurrentBinlog
+	report.Purges = facts.UpcomingPurges
+	report.NoData = facts.NoData && !report.Reachable
+	report.Dataless = state.LastGTIDsOf(facts.Dataless.GTIDs, report.ServerUUID)
+	report.CannotConnectTo = facts.CannotConnectTo
+	report.ThreadHolders = facts.ThreadHolders
+	report.VirtualIP = facts.VirtualIP
+	report.CloneObstacle = facts.CloneObstacle
+	report.Readiness = facts.Readiness
 
 	if rebuild == nil {
 		report.Outlook = l.outlookLocked(time.Now())
 	}
 	if report.Channels == 1 {
-		report.RowsVerifiedAt = rowsVerifiedAt
+		report.RowsVerifiedAt = facts.Rows.VerifiedAt
 	}
 	return report
 }
 
 // Serving returns what the health checks need to decide whether clients may use this node.
 func (l *Loop) Serving() state.Serving {
-	view := l.opts.Cluster.View()
+	return l.servingIn(l.opts.Cluster.View(), l.opts.Leases.State)
+}
+
+// servingIn calls readCluster only on the primary, because health checks are frequent.
+func (l *Loop) servingIn(view state.View, readCluster func() model.ConsensusState) state.Serving {
 	rebuild := l.opts.Healer.Progress()
 	recordedPrimary := view.Primary.Matches(view.Nodes[l.opts.Node])
 	var cluster model.ConsensusState
 	if recordedPrimary {
-		cluster = l.opts.Leases.State()
+		cluster = readCluster()
 	}
 	busy := l.IgnoresProbes()
 	lastRebuild := l.opts.Healer.Last()

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/policy"
 	. "resilver/watchdog/policy/policytest"
 	"resilver/watchdog/state"
@@ -32,7 +33,7 @@ func TestServing(t *testing.T) {
 				nodes["db3"] = state.NodeView{Alive: true, HasReport: true, Report: state.Report{Node: "db3", Reachable: true, Writable: true}}
 			}
 		})
-		l.opts.DataConditions, l.opts.Healer = Fixed(a.Doubts), &fakeCollaborators{progress: a.Progress}
+		l.opts.Facts, l.opts.Healer = Fixed(pass.Facts{DataConditions: a.Doubts}), &fakeCollaborators{progress: a.Progress}
 		l.assess(a.Observation, nil, time.Now().Add(-a.since))
 		return l.Serving()
 	}
@@ -116,7 +117,7 @@ func twoNodeLoop(node string, change func(nodes map[string]state.NodeView)) *Loo
 		change(nodes)
 	}
 	known := &fakeCollaborators{view: state.View{Self: node, Nodes: nodes}}
-	l := &Loop{opts: LoopOptions{Node: node, Policy: Fixed(policy.Policy{MaxReportAge: 8 * time.Second}), Limits: Fixed(state.Limits{MaxLag: 10 * time.Second}),
+	l := &Loop{opts: LoopOptions{Latest: pass.NewLatest(), Node: node, Policy: Fixed(policy.Policy{MaxReportAge: 8 * time.Second}), Limits: Fixed(state.Limits{MaxLag: 10 * time.Second}),
 		Cluster: known, Healer: known, Leases: known, Logger: slog.New(slog.DiscardHandler)}}
 	l.obs = HealthyObservation(func(o *state.Observation) {
 		o.At = time.Now()
@@ -214,7 +215,7 @@ func TestFlawedReplicaServesReads(t *testing.T) {
 		state.ObjectsMissing: true, state.RowsDiffer: true, state.HistoryLost: true, state.DiscardedHistory: true,
 	} {
 		l := twoNodeLoop("db2", nil)
-		l.opts.DataConditions = Fixed([]state.Condition{{ID: found, Quoted: "secret"}})
+		l.opts.Facts = Fixed(pass.Facts{DataConditions: []state.Condition{{ID: found, Quoted: "secret"}}})
 		for _, receiver := range []state.Thread{state.ThreadRunning, state.ThreadConnecting} {
 			obs := l.obs
 			obs.Sources = slices.Clone(obs.Sources)

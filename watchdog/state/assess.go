@@ -17,6 +17,8 @@ type Inputs struct {
 	DataConditions []Condition
 	// RoleConditions are the conditions that package role reports.
 	RoleConditions []Condition
+	// Fenced is set if the server was set read-only because the primary lease had run out.
+	Fenced bool
 	// ThreadHolders explains stopped replication threads.
 	ThreadHolders ThreadHolders
 	// LeftBehind is set if a role change could not repoint this replica.
@@ -133,7 +135,7 @@ func Assess(before Memory, in Inputs, now time.Time) (State, Memory) {
 	}
 
 	s := m.assessReplication(&in, now)
-	s = s.With(in.sidecarConditions(s.Role)...)
+	s = s.With(in.sidecarConditions(s.Role, now)...)
 	s = s.With(m.topologyConditions(&in, s.Role, now)...)
 	s = s.With(in.writableReplica(s)...)
 	s = s.With(in.warmUpConditions(s.Role)...)
@@ -192,15 +194,15 @@ func (m *Memory) assessReplication(in *Inputs, now time.Time) State {
 // server in its present state. in.DataConditions come from checks of the schema, the rows and the GTID history. Most of
 // them mean that the data differs from the primary's, so the primary itself keeps only those that count as faults.
 // in.RoleConditions come from package role, which handles switchover and failover.
-func (in *Inputs) sidecarConditions(role Role) []Condition {
+func (in *Inputs) sidecarConditions(role Role, now time.Time) []Condition {
 	var found []Condition
 	for _, c := range in.DataConditions {
-		if role != RolePrimary || c.ID.isFault() {
+		if (role != RolePrimary || c.ID.isFault()) && !in.blamesPrimary(c, now) {
 			found = append(found, c)
 		}
 	}
 
-	for _, c := range in.RoleConditions {
+	for _, c := range in.roleConditions() {
 		if c.ID == Fenced && in.Current.Writable() { // the fence has not taken effect yet, or is over
 			continue
 		}
@@ -219,6 +221,28 @@ func (in *Inputs) sidecarConditions(role Role) []Condition {
 		found = append(found, in.FirstStart)
 	}
 	return found
+}
+
+// blamesPrimary reports whether c is a checksum mismatch that was found after a crash of the primary. It does not count
+// against this node, unless this node has an unverified crash too. See [CrashDispute].
+func (in *Inputs) blamesPrimary(c Condition, now time.Time) bool {
+	primary := in.View.Nodes[in.View.PrimaryElsewhere()]
+	crash := primary.ReportedState().Get(CrashUnverified)
+	if !c.Is(ChecksumMismatch) || crash.ID == "" || (State{Conditions: in.RoleConditions}).Has(CrashUnverified) {
+		return false
+	}
+	return now.Sub(c.Since.Time) < primary.AgeOf(crash.Since)
+}
+
+// roleConditions adds Fenced to in.RoleConditions at once. Package role reports it only in its next pass, which may first
+// wait for the quorum.
+func (in *Inputs) roleConditions() []Condition {
+	record := in.View.Primary
+	hasLease := record.CurrentLease() != nil && record.Node == in.View.Self && !record.ChangeInProgress()
+	if hasLease && in.Fenced && !(State{Conditions: in.RoleConditions}).Explained() {
+		return append(slices.Clip(in.RoleConditions), Condition{ID: Fenced})
+	}
+	return in.RoleConditions
 }
 
 // conditionSince returns when the node entered the condition c. It returns the current time if the previous assessment

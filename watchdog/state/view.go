@@ -35,6 +35,9 @@ type NodeView struct {
 // Fresh reports whether the node is alive in gossip and its report is no older than maxAge.
 func (n *NodeView) Fresh(maxAge time.Duration) bool { return n.Alive && n.HasReport && n.Age <= maxAge }
 
+// AgeOf returns how long ago the node's own clock showed t. It compares no clocks of different hosts.
+func (n *NodeView) AgeOf(t Stamp) time.Duration { return n.Age + n.Time.Sub(t.Time) }
+
 // View is the cluster as this sidecar sees it, its own node included.
 type View struct {
 	Self string
@@ -92,4 +95,16 @@ func (v View) AllOfThisRelease() bool {
 		}
 	}
 	return true
+}
+
+// WithOwnReport returns a copy of the view with the report that this node has just published.
+func (v View) WithOwnReport(report Report) View {
+	self := v.Nodes[v.Self]
+	self.Report, self.Age, self.HasReport = report, 0, true
+
+	nodes := map[string]NodeView{}
+	maps.Copy(nodes, v.Nodes)
+	nodes[v.Self] = self
+	v.Nodes = nodes
+	return v
 }

@@ -222,8 +222,8 @@ func manualRebuildRequest(req admin.RebuildRequest, backupDir string) policy.Reb
 // result of a search for errant transactions that has just run. It is needed because the node's state shows new errant
 // transactions only after the next periodic search.
 func (d *daemon) alreadyRejoinedTo(decision model.Decision) string {
-	obs := d.lastObservation()
-	nodeState := d.loop.State()
+	obs := d.latest.Observation()
+	nodeState := d.latest.State()
 	view := d.gossip.View()
 	source := obs.Source()
 	verdict := state.RoleOf(view, d.cfg.Node.Name, d.maxReportAge())

@@ -29,7 +29,7 @@ func (s *Sidecar) newArchiver() *archiver.Archiver {
 
 // maySupplyArchive reports whether this node is healthy, and filters nothing out of its data or its binary logs.
 func (s *Sidecar) maySupplyArchive() bool {
-	return s.exceptions.logsEverything() && s.loop.State().May(state.HoldOnlyCopy) == state.Yes
+	return s.exceptions.LogsEverything() && s.latest.State().May(state.HoldOnlyCopy) == state.Yes
 }
 
 // binaryLogs returns the binary logs of the local server.

@@ -19,13 +19,11 @@ type boundedDisk struct {
 	dataless      statedir.Reader[model.DatalessGTIDs]
 	prerequisites statedir.Reader[[]string]
 	readOnlyStart mysqld.ReadOnlyStart
-	clearErrant   statedir.Queue
 }
 
 // wait returns once its queued writes to state_dir have completed. The sidecar calls it before it unlocks state_dir, so
 // that a late write cannot overwrite a file of the next sidecar process.
 func (d *boundedDisk) wait() {
-	d.clearErrant.Wait()
 	d.readOnlyStart.Wait()
 }
 

@@ -10,7 +10,7 @@ import (
 )
 
 func (s *Sidecar) buildChecksums() error {
-	s.checksums = compare.NewResponder(s.server, s.loop)
+	s.checksums = compare.NewResponder(s.server, s.latest)
 	return nil
 }
 

@@ -2,13 +2,11 @@ package sidecar
 
 import (
 	"context"
-	"slices"
 	"time"
 
 	"resilver/healing/rows/dataless"
 	"resilver/healing/rows/schemadiff"
 	"resilver/healing/topology/historyloss"
-	"resilver/healing/topology/recovery"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
@@ -16,12 +14,11 @@ import (
 // buildDataChecks builds the components that detect differences from the primary's data while replication looks
 // healthy. They look for transactions that a server has lost, for errant transactions and for schema differences.
 func (s *Sidecar) buildDataChecks() (err error) {
-	maxReportAge := s.maxReportAge()
 	s.historyLoss, err = historyloss.New(historyloss.Options{
 		Files:        s.files,
 		Node:         s.cfg.Node.Name,
 		Interval:     s.cfg.Probe.Interval,
-		MaxReportAge: maxReportAge,
+		MaxReportAge: s.maxReportAge(),
 		Policy:       s.policy,
 		LastSeen:     s.recorder,
 		Server:       s.server,
@@ -37,50 +34,23 @@ func (s *Sidecar) buildDataChecks() (err error) {
 	}
 
 	schemaCheckInterval := func() time.Duration { return s.currentConfig().Verify.Census }
-	s.errantDetector, err = schemadiff.NewErrantDetector(schemadiff.ErrantDetectorOptions{
-		Node:            s.cfg.Node.Name,
-		Interval:        schemaCheckInterval,
-		MaxReportAge:    maxReportAge,
-		DataID:          s.historyLoss.DataID,
-		Cluster:         s.gossip,
-		LastObservation: s.lastObservation,
-		RejoinTarget:    func() string { return s.loop.State().Escalation.RepointTo },
-		Find:            s.healer.FindErrant,
-		Logger:          s.opts.Logger,
+	s.errantDetector = schemadiff.NewErrantDetector(schemadiff.ErrantDetectorOptions{
+		Interval: schemaCheckInterval,
+		DataID:   s.historyLoss.DataID,
+		Files:    s.files,
+		Find:     s.healer.FindErrant,
+		Logger:   s.opts.Logger,
 	})
-	if err != nil {
-		return err
-	}
-
-	s.schemaChecker, err = schemadiff.New(schemadiff.Options{
-		Node:            s.cfg.Node.Name,
-		Interval:        schemaCheckInterval,
-		MaxReportAge:    maxReportAge,
-		PrimaryOnly:     func() []string { return s.currentConfig().Verify.PrimaryOnly },
-		DataID:          s.historyLoss.DataID,
-		Server:          s.server,
-		Cluster:         s.gossip,
-		Peers:           s.peerPort.Client(),
-		LastObservation: s.lastObservation,
-		Logger:          s.opts.Logger,
+	s.schemaChecker = schemadiff.New(schemadiff.Options{
+		Interval:    schemaCheckInterval,
+		PrimaryOnly: func() []string { return s.currentConfig().Verify.PrimaryOnly },
+		DataID:      s.historyLoss.DataID,
+		Server:      s.server,
+		Peers:       s.peerPort.Client(),
+		Files:       s.files,
+		Logger:      s.opts.Logger,
 	})
-	return err
-}
-
-// dataConditions returns the conditions that show that this node's data differs from the primary's.
-func (s *Sidecar) dataConditions() []state.Condition {
-	conditions := append(s.missingDataConditions(), nonNilConditions(s.errantDetector.DataCondition())...)
-	localCrash, crashed := s.crashes.Crash()
-	primaryCrashed := recovery.CrashedPrimary(s.gossip.View())
-	if primaryCrashed.ID == "" || crashed && !localCrash.Verified {
-		return conditions
-	}
-
-	// Only the primary has an unverified crash, so a checksum mismatch that was found after that crash does not count
-	// against this node. See state.CrashDispute.
-	return slices.DeleteFunc(conditions, func(c state.Condition) bool {
-		return c.Is(state.ChecksumMismatch) && c.Since.After(primaryCrashed.Since.Time)
-	})
+	return nil
 }
 
 // missingDataConditions returns the conditions that show that this node may lack data that the primary has.
@@ -111,10 +81,6 @@ func (s *Sidecar) repairCondition() *state.Condition {
 	}
 	return s.disk.repairs.Latest(func() *state.Condition { return s.scanner.UnverifiedRepairs(dir) })
 }
-
-// lastObservation returns the latest probe of mysqld. Unlike s.loop.LastObservation, it can be passed to components
-// that are built before the loop.
-func (s *Sidecar) lastObservation() state.Observation { return s.loop.LastObservation() }
 
 // datadir returns the last known datadir of the local mysqld, or "" if the sidecar has never seen that server.
 func (s *Sidecar) datadir() string {

@@ -119,7 +119,7 @@ func (s *Sidecar) gatherBasicFacts(ctx context.Context) doctor.Facts {
 		Members:          len(s.raft.State().Members),
 		VirtualIP:        s.virtualIPAddress(),
 		HasWebhook:       s.webhook != nil,
-		State:            s.loop.State(),
+		State:            s.latest.State(),
 		UnverifiedReason: s.loop.UnverifiedReason(),
 		Server:           s.server.Observe(ctx),
 	}
@@ -171,7 +171,7 @@ const startupGracePeriod = 15 * time.Second
 // started. If mysqld is down, the failures are real, so awaitRole then waits only for the quorum.
 func (s *Sidecar) awaitRole(ctx context.Context) {
 	_ = retry.Until(ctx, time.Until(s.startedAt.Add(startupGracePeriod)), startupGracePeriod/60, func() (bool, error) {
-		obs := s.lastObservation()
+		obs := s.latest.Observation()
 		serverDown := !obs.At.IsZero() && !obs.Reachable
 		roleKnown := s.roleOf(s.cfg.Node.Name).Role != state.RoleUnknown
 		return s.raft.State().Quorum && (roleKnown || serverDown), nil

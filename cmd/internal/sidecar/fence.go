@@ -87,12 +87,12 @@ func (s *Sidecar) buildFence() error {
 
 	s.skippedAcks = &fence.SkippedAcks{Store: files, ReadCounters: s.server.CommitCounters}
 	s.leaseHolder = fence.NewLeaseHolder(fence.Options{
-		Node:        fenceTarget{Server: s.server, Client: s.peerPort.Client(), lastObservation: s.lastObservation, cluster: s.gossip},
+		Node:        fenceTarget{Server: s.server, Client: s.peerPort.Client(), lastObservation: s.latest.Observation, cluster: s.gossip},
 		Store:       store,
 		DrainMark:   store,
 		SkippedAcks: s.skippedAcks,
 		Clock:       retry.SinceBoot,
-		OnFenced:    func() { s.loop.TriggerProbe() },
+		OnFenced:    s.latest.TriggerProbe,
 		Logger:      s.opts.Logger,
 	})
 	s.leaseVoter = fence.NewLeaseVoter(s.raft.Primary)

@@ -72,7 +72,7 @@ func (s *Sidecar) preflightOptions(methods []method.Method) preflight.Options {
 		FetchAccount:      s.peerPort.Client().ReplicationAccount,
 		FetchOrigin:       s.peerPort.Client().TransactionOrigin,
 		Dataless:          s.datalessGTIDs,
-		NeverAcknowledged: s.wasNeverAcknowledged,
+		NeverAcknowledged: s.lossCounter.NeverAcknowledged,
 		LastRestore:       func() *state.Restore { return s.raft.State().Restore },
 		RemovedSettings:   s.replication.RemovedSettings,
 		DebianConfig:      s.opts.DebianConfig,
@@ -138,7 +138,7 @@ func (s *Sidecar) afterRebuild(rec model.Record) {
 	s.errantDetector.Reset()
 	s.metrics.recordOutcome(rec)
 	s.keeper.RecordOutcome(rec)
-	s.loop.TriggerProbe()
+	s.latest.TriggerProbe()
 }
 
 // toolDirs returns the directories in which to search for backup tools, in order: the absolute entries of PATH or, if
@@ -263,7 +263,7 @@ func (s *Sidecar) oldDatadirDeletionCheck() func() bool {
 		return nil
 	}
 	return func() bool {
-		return time.Since(s.lastObservation().At) < s.maxReportAge() && s.loop.State().May(state.HoldOnlyCopy) == state.Yes
+		return time.Since(s.latest.Observation().At) < s.maxReportAge() && s.latest.State().May(state.HoldOnlyCopy) == state.Yes
 	}
 }
 
@@ -275,7 +275,7 @@ func (s *Sidecar) donorAccount() string {
 	if lease == nil || lease.Donor != s.cfg.Node.Name {
 		return ""
 	}
-	if account := donor.AccountName(s.lastObservation()); account != "root" {
+	if account := donor.AccountName(s.latest.Observation()); account != "root" {
 		return account
 	}
 	return ""

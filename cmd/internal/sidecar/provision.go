@@ -22,4 +22,4 @@ func (s *Sidecar) buildInstaller() error {
 func (s *Sidecar) runInstaller(ctx context.Context) error { return s.installer.Run(ctx, &daemon{s}) }
 
 // LastObservation implements [provision.Node].
-func (d *daemon) LastObservation() state.Observation { return d.loop.LastObservation() }
+func (d *daemon) LastObservation() state.Observation { return d.latest.Observation() }

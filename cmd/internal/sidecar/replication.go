@@ -2,12 +2,9 @@ package sidecar
 
 import (
 	"context"
-	"sync"
-	"time"
 
 	"resilver/healing/node/replication"
 	"resilver/watchdog/model"
-	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
 )
 
@@ -23,8 +20,8 @@ func (s *Sidecar) buildReplication() error {
 		PeerState: func(ctx context.Context, node string) (model.PeerState, error) {
 			return s.replicationPeers().State(ctx, node)
 		},
-		LastObservation: s.lastObservation,
-		TriggerProbe:    func() { s.loop.TriggerProbe() },
+		LastObservation: s.latest.Observation,
+		TriggerProbe:    s.latest.TriggerProbe,
 		Standing:        s.standing,
 		Rejoiner:        &s.preflight,
 		LeaveSemiSync:   s.leaveSemiSync,
@@ -48,62 +45,4 @@ func (s *Sidecar) standing(obs *state.Observation) replication.Standing {
 // stopped the replication threads.
 func (s *Sidecar) mustLeaveServerAlone() bool {
 	return s.replication.Busy() || s.healer.Progress().ChangesServer()
-}
-
-const (
-	replicaStartTimeout    = 30 * time.Second
-	replicaStartRetryDelay = 5 * time.Second
-)
-
-// replicaStartReader reads [mysql.ReplicaStart] once per mysqld process. It does so in the background, because a probe
-// must not wait for a disk.
-type replicaStartReader struct {
-	sidecar *Sidecar
-
-	mu       sync.Mutex
-	reading  bool
-	failedAt time.Time
-	run      state.Run // the mysqld that result describes
-	result   mysql.ReplicaStart
-}
-
-// cached returns whether the observed mysqld starts replication automatically. It returns the zero value until the
-// server's files have been read, and starts that read if necessary.
-func (r *replicaStartReader) cached(obs state.Observation) mysql.ReplicaStart {
-	select {
-	case <-r.sidecar.firstProbe:
-	default:
-		return mysql.ReplicaStart{} // the sidecar is still starting
-	}
-
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.run.Same(obs.Run()) {
-		return r.result
-	}
-	if !r.reading && time.Since(r.failedAt) > replicaStartRetryDelay {
-		r.reading = true
-		go r.read(obs)
-	}
-	return mysql.ReplicaStart{}
-}
-
-// read finds out from the server's files whether the observed mysqld starts replication automatically, and caches the
-// result. After a failure it records the time, which delays the next attempt.
-func (r *replicaStartReader) read(obs state.Observation) {
-	ctx, cancel := context.WithTimeout(context.Background(), replicaStartTimeout)
-	defer cancel()
-	obs.Reachable = true // obs comes from a probe that had not finished, and so had not set this yet
-	result, err := r.sidecar.instance.ReplicaStart(ctx, obs)
-
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.reading = false
-	if err != nil {
-		r.failedAt = time.Now()
-		r.sidecar.opts.Logger.Debug("cannot determine whether replication starts with mysqld", "error", err)
-		return
-	}
-	r.run = obs.Run()
-	r.result = result
 }

@@ -24,7 +24,7 @@ func (s *Sidecar) buildRestart() error {
 		MaxReportAge: s.maxReportAge(),
 		PeerState:    s.replicationPeers().State,
 		PeerPosition: func(ctx context.Context, node string) (string, error) { return s.restarter(node).Position(ctx) },
-		TriggerProbe: func() { s.loop.TriggerProbe() }, // built later
+		TriggerProbe: s.latest.TriggerProbe,
 		Failpoint:    s.opts.Failpoint,
 		Logger:       s.opts.Logger,
 	})

@@ -24,11 +24,8 @@ import (
 )
 
 // buildRole builds the components that keep this node in its replication role (primary or replica), and that run
-// switchovers, failovers and the node.on_role hook. The watchdog loop is built later, so they reach it through
-// closures.
+// switchovers, failovers and the node.on_role hook.
 func (s *Sidecar) buildRole() error {
-	triggerProbe := func() { s.loop.TriggerProbe() }
-
 	// A sidecar that restarts without a quorum relies on an earlier confirmation for the same mysqld.
 	confirmed := statedir.Open[role.Confirmation](s.files, statedir.ConfirmedFile)
 	s.confirmer = role.NewConfirmer(role.ConfirmerOptions{
@@ -44,7 +41,7 @@ func (s *Sidecar) buildRole() error {
 	}
 
 	roleState := s.openRoleState()
-	s.exceptions = &exceptionWatcher{sidecar: s}
+	s.exceptions = &role.ExceptionWatcher{Server: s.server, Latest: s.latest, Logger: s.opts.Logger}
 	s.role = role.New(role.Options{
 		Exceptions:         s.exceptions,
 		VirtualIP:          virtualIP,
@@ -67,7 +64,7 @@ func (s *Sidecar) buildRole() error {
 		LeaseVoter:         s.leaseVoter,
 		FailoverAfter:      s.autoFailoverDelay,
 		Addresses:          s.peerAddresses,
-		CrashLoop:          s.crashLoopCondition,
+		CrashLoop:          s.crashTracker.CrashLoop,
 		DiskHangs:          s.commitMonitor.DiskHangs,
 		FailoverAfterStall: func() time.Duration { return s.currentConfig().Policy.FailoverAfterStall },
 		ProbeSQLPort: func(ctx context.Context, node string) bool {
@@ -83,7 +80,7 @@ func (s *Sidecar) buildRole() error {
 			rebuild := s.healer.Progress()
 			return rebuild != nil && rebuild.OutOfService()
 		},
-		TriggerProbe: triggerProbe,
+		TriggerProbe: s.latest.TriggerProbe,
 		OnConfirmed:  s.confirmer.MarkConfirmed,
 		InitialState: roleState.Get(),
 		SaveState:    roleState.Set,
@@ -91,6 +88,7 @@ func (s *Sidecar) buildRole() error {
 		Logger:       s.opts.Logger,
 	})
 
+	s.forecaster = &role.Forecaster{Role: s.role}
 	s.dispatcher = &role.Dispatcher{
 		Node:            s.cfg.Node.Name,
 		Local:           s.role,
@@ -98,7 +96,7 @@ func (s *Sidecar) buildRole() error {
 		Consensus:       s.raft,
 		Peers:           s.replicationPeers(),
 		View:            s.gossip.View,
-		LastObservation: s.lastObservation,
+		LastObservation: s.latest.Observation,
 		ProbeInterval:   s.cfg.Probe.Interval,
 		MaxReportAge:    s.maxReportAge(),
 	}
@@ -115,7 +113,7 @@ func (s *Sidecar) buildRole() error {
 				return s.replication.WithSeizedHold(ctx, replication.External, func(h *replication.Hold) error { return do(h) })
 			})
 		},
-		TriggerProbe: triggerProbe,
+		TriggerProbe: s.latest.TriggerProbe,
 		Logger:       s.opts.Logger,
 	})
 
@@ -124,7 +122,7 @@ func (s *Sidecar) buildRole() error {
 		Exec:         s.runRoleHook,
 		Last:         hookState.Get(),
 		SaveState:    hookState.Set,
-		TriggerProbe: triggerProbe,
+		TriggerProbe: s.latest.TriggerProbe,
 		Logger:       s.opts.Logger,
 	}
 	return nil
@@ -204,30 +202,8 @@ func (s *Sidecar) selfAsPeer(ctx context.Context) model.PeerState {
 	return self
 }
 
-// roleConditions collects the conditions of the components that manage this node's replication role.
-func (s *Sidecar) roleConditions() []state.Condition {
-	conditions := slices.Concat(
-		s.role.Conditions(),
-		s.roleHook.Conditions(),
-		s.virtualIPConditions(),
-		s.crashConditions(),
-		s.livenessConditions(),
-		s.restarts.Conditions(),
-		s.externalSource.Conditions(),
-	)
-
-	// If this primary was fenced (set read-only after losing its lease), report that at once. s.role reports it only in
-	// its next pass, which may first wait for the quorum.
-	record := s.raft.Primary()
-	isPrimaryWithLease := record.CurrentLease() != nil && record.Node == s.cfg.Node.Name && !record.ChangeInProgress()
-	if isPrimaryWithLease && s.leaseHolder.Fenced() && !(state.State{Conditions: conditions}).Explained() {
-		conditions = append(conditions, state.Condition{ID: state.Fenced})
-	}
-
-	if s.cfg.Node.Candidate == config.CandidateNever {
-		conditions = append(conditions, state.Condition{ID: state.NotCandidate})
-	}
-	return conditions
+func (s *Sidecar) unverifiedCrashCondition(ctx context.Context, obs state.Observation) (state.Condition, error) {
+	return s.crashTracker.Unverified(ctx, obs, s.gossip.View())
 }
 
 // runRoleHook runs the hook command in the configuration key node.on_role. The command gets this node's role as its
@@ -241,33 +217,6 @@ func (s *Sidecar) runRoleHook(ctx context.Context, hook role.HookState) error {
 		"RESILVER_CLUSTER=" + s.cfg.Cluster.Name,
 	}
 	return service.RunProgram(ctx, append(slices.Clone(s.cfg.Node.OnRole), string(hook.Role)), env, s.cfg.Node.OnRoleTimeout)
-}
-
-// notifyRole passes the result of a probe to the components that depend on whether this node is the primary. These are
-// s.role, s.externalSource, the virtual IP manager and the operator's role hook. During a rebuild it skips s.role and
-// s.externalSource, unless the rebuild is only a drill (a test rebuild).
-func (s *Sidecar) notifyRole(obs state.Observation, serving *state.Serving) {
-	if !s.healer.Progress().ChangesServer() {
-		s.rememberIfDemoted(obs)
-		s.role.Notify(obs)
-		s.externalSource.Notify(obs)
-	}
-
-	if s.virtualIP != nil {
-		s.virtualIP.Wake()
-		s.metrics.virtualIP.WithLabelValues().Set(boolToFloat(s.virtualIP.Held()))
-	}
-
-	if len(s.cfg.Node.OnRole) > 0 {
-		run := serving.Observation.Run()
-		s.roleHook.Notify(role.HookInput{
-			Node:            s.cfg.Node.Name,
-			Record:          serving.View.Primary,
-			WritablePrimary: serving.WhyNotPrimary() == "" && run.Known(),
-			Fenced:          s.leaseHolder.Fenced() && !obs.Writable(),
-			Run:             run,
-		})
-	}
 }
 
 // Switchover validates and runs `resilver switch`. It returns failed safety checks as an error of the admin API.

@@ -24,18 +24,21 @@ func (s *Sidecar) buildScan() (err error) {
 		Idle:            func() bool { return s.healer.Running() == nil },
 		Datadir:         s.datadir,
 		StagingDir:      s.cfg.Rebuild.StagingDir,
-		LastObservation: s.lastObservation,
+		LastObservation: s.latest.Observation,
 		MaxReportAge:    s.maxReportAge(),
 		Cluster:         s.gossip,
 		Leases:          s.raft,
 		Server:          s.server,
 		FetchChecksums:  s.peerPort.Client().Checksums,
 		State:           s.peerPort.Client().State,
-		AfterCrash:      s.unverifiedCrashForScan,
-		LastCrash:       s.crashes.LastCrash,
-		Examined:        s.keeper.WakeUp,
-		Failpoint:       s.opts.Failpoint,
-		Logger:          s.opts.Logger,
+		AfterCrash: func() scan.AfterCrash {
+			since, ofPrimary := s.crashTracker.RecheckSince(s.gossip.View())
+			return scan.AfterCrash{Since: since, PrimaryUnverified: ofPrimary}
+		},
+		LastCrash: s.crashes.LastCrash,
+		Examined:  s.keeper.WakeUp,
+		Failpoint: s.opts.Failpoint,
+		Logger:    s.opts.Logger,
 	})
 	return err
 }

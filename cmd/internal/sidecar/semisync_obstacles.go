@@ -64,7 +64,7 @@ func (s *Sidecar) gatherSemiSyncFacts(ctx context.Context, liveStates map[string
 		request.Mode = facts.Record.Mode
 	}
 	if _, known := liveStates[cluster.Primary.Node]; !known {
-		request.OldNames = s.lastObservation().SemiSync.OldNames()
+		request.OldNames = s.latest.Observation().SemiSync.OldNames()
 	}
 	facts.Nodes = s.role.SemiSyncOfAll(ctx, request)
 	return facts

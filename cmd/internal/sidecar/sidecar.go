@@ -56,6 +56,8 @@ import (
 	"resilver/healing/topology/historyloss"
 	"resilver/healing/topology/liveness"
 	"resilver/healing/topology/logins"
+	"resilver/healing/topology/losscount"
+	"resilver/healing/topology/recovery"
 	"resilver/healing/topology/restart"
 	"resilver/healing/topology/retention"
 	"resilver/healing/topology/role"
@@ -63,7 +65,7 @@ import (
 	"resilver/watchdog"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
-	"resilver/watchdog/state"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/sys/statedir"
 )
 
@@ -100,15 +102,17 @@ type Sidecar struct {
 	member
 
 	// The local mysqld.
-	server      *mysql.Server
-	service     service.Service
-	instance    mysqld.Instance
-	replication *replication.Reconciler
-	recorder    *mysqld.Recorder
-	crashes     *mysqld.CrashDetector
-	contents    *donor.ContentsCache
-	exceptions  *exceptionWatcher
-	disk        boundedDisk
+	server       *mysql.Server
+	service      service.Service
+	instance     mysqld.Instance
+	replication  *replication.Reconciler
+	recorder     *mysqld.Recorder
+	crashes      *mysqld.CrashDetector
+	contents     *donor.ContentsCache
+	crashTracker *recovery.Tracker
+	replicaStart mysqld.ReplicaStartCache
+	exceptions   *role.ExceptionWatcher
+	disk         boundedDisk
 
 	// Credentials.
 	secret                     *clustersecret.DataNode // nil outside containers
@@ -117,11 +121,11 @@ type Sidecar struct {
 	logins                     *logins.Tester
 
 	// The watchdog.
-	loop               *watchdog.Loop
-	metrics            *metrics
-	firstProbe         chan struct{} // closed after the first probe of mysqld
-	closeFirstProbe    sync.Once
-	wasWritablePrimary bool // at the previous probe
+	latest          *pass.Latest
+	loop            *watchdog.Loop
+	metrics         *metrics
+	firstProbe      chan struct{} // closed after the first probe of mysqld
+	closeFirstProbe sync.Once
 
 	// Healing and cloning.
 	healGate          *liveconfig.HealGate
@@ -143,7 +147,6 @@ type Sidecar struct {
 	scanner         *scan.Scanner
 	retention       *retention.Monitor
 	checksums       *compare.Responder
-	primaryCrash    primaryCrash
 
 	// The replication role.
 	role           *role.Reconciler
@@ -161,10 +164,10 @@ type Sidecar struct {
 	skippedAcks          *fence.SkippedAcks
 	commitMonitor        *liveness.CommitMonitor
 	primaryProbe         *liveness.PrimaryProbe
-	readiness            atomic.Pointer[state.Readiness] // nil unless this node is the primary
-	demoted              atomic.Pointer[demotedServer]   // see rememberIfDemoted
-	promotionAdviceCache ttlCache[role.Advice]           // see IneligibleReason
-	expiringCertsCache   ttlCache[string]                // see nodesWithExpiringCertificates
+	forecaster           *role.Forecaster
+	lossCounter          *losscount.Counter
+	promotionAdviceCache ttlCache[role.Advice] // see IneligibleReason
+	expiringCertsCache   ttlCache[string]      // see nodesWithExpiringCertificates
 }
 
 // Process is what `resilver run` runs: a [Sidecar] or an [Arbiter].
@@ -194,6 +197,7 @@ func New(cfg *config.Config, opts Options) (Process, error) {
 func newSidecar(cfg *config.Config, opts Options) (*Sidecar, error) {
 	s := &Sidecar{
 		member:     member{cfg: cfg, opts: opts.withDefaults()},
+		latest:     pass.NewLatest(),
 		firstProbe: make(chan struct{}),
 		metrics:    newMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, opts.Version),
 	}
@@ -217,13 +221,13 @@ func newSidecar(cfg *config.Config, opts Options) (*Sidecar, error) {
 		s.buildInstaller,
 		s.buildDonor,
 		s.buildRecorder,
+		s.buildFence,
+		s.buildLossCounter,
 		s.buildDataless,
 		s.buildHealer,
 		s.buildLogins,
 		s.buildDataChecks,
 		s.buildScan,
-		s.buildRetention,
-		s.buildFence,
 		s.buildVirtualIP,
 		s.buildLiveness,
 		s.buildRole,
@@ -300,30 +304,25 @@ func (s *Sidecar) backgroundTasks() []func(context.Context) error {
 		s.recorder.Run,
 		s.role.Run,
 		s.roleHook.Run,
-		s.externalSource.Run,
 		s.leaseHolder.Run,
 		s.runLeaseVoter,
 		s.historyLoss.Run,
-		s.schemaChecker.Run,
-		s.errantDetector.Run,
 		s.datalessTracker.Run,
-		s.runVirtualIP,
 		s.runInstaller,
-		s.forecastFailover,
-		s.runDataLossCounter,
-		s.exceptions.run,
+		func(ctx context.Context) error { s.logins.RunCandidateTests(ctx, s.role.SetLogins); return nil },
 		s.commitMonitor.Run,
-		s.primaryProbe.Run,
 		s.restarts.Run,
 		s.replication.Run,
 		s.scanner.Run,
-		s.retention.Run,
 		s.events.Run,
 		s.runNotifier,
 		s.contents.Run,
 		s.healer.Housekeep,
 		s.healer.PruneNewest,
 		s.donor.CleanUp,
+	}
+	if s.virtualIP != nil {
+		tasks = append(tasks, s.virtualIP.Run)
 	}
 	if s.secret != nil {
 		tasks = append(tasks, s.secret.Run, s.secret.Accounts.Run)

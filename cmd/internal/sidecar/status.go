@@ -150,5 +150,5 @@ func (s *Sidecar) firstStartCondition() state.Condition {
 	case phase == boot.PhaseJoining:
 		return s.installer.ProvisioningCondition()
 	}
-	return s.installer.Condition(s.firstStartPhase(), s.lastObservation())
+	return s.installer.Condition(s.firstStartPhase(), s.latest.Observation())
 }

@@ -2,11 +2,9 @@ package sidecar
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 
 	"resilver/config"
-	"resilver/config/quote"
 	"resilver/healing/topology/fence"
 	"resilver/healing/topology/vip"
 	"resilver/watchdog/state"
@@ -51,28 +49,12 @@ func removeFormerVirtualIP(formerSetting string, configured config.VirtualIP) er
 	return vip.Host{VirtualIP: former}.Remove()
 }
 
-// virtualIPRole returns whether this node is the writable primary, and so should have the virtual IP. If mysqld does
-// not respond, the answer is normally "not known". It is "no" if this node has the virtual IP and the mysqld process
-// has exited.
 func (s *Sidecar) virtualIPRole() vip.Role {
-	serving := s.loop.Serving()
-	role := vip.Role{WritablePrimary: serving.IsWritablePrimary(), ObservedAt: serving.Observation.At}
-
-	if role.WritablePrimary == state.NotKnown && serving.State.Is(state.Dead) && s.virtualIP.Held() {
+	return s.virtualIP.RoleOf(s.loop.Serving(), func() bool {
 		// The check reads the datadir, whose disk may hang.
 		exited, err := s.serverExited.Read(statedir.ShortTimeout, func() bool { return s.instance.Exited(context.Background()) })
-		if exited && err == nil {
-			role.WritablePrimary = state.No
-		}
-	}
-	return role
-}
-
-func (s *Sidecar) runVirtualIP(ctx context.Context) error {
-	if s.virtualIP == nil {
-		return nil
-	}
-	return s.virtualIP.Run(ctx)
+		return exited && err == nil
+	})
 }
 
 // virtualIPReport returns whether this host has the virtual IP, or the zero value if none is configured.
@@ -83,40 +65,6 @@ func (s *Sidecar) virtualIPReport() state.VirtualIPReport {
 	configured, _ := s.cfg.VirtualIP()
 	present, known := s.virtualIP.OnHost()
 	return state.VirtualIPReport{Address: configured.Addr.String(), Held: present && known, Unknown: !known}
-}
-
-// virtualIPConditions returns the problems that keep clients from reaching this node at the virtual IP. A replica
-// reports the problems that it would have as the primary, so that an operator learns of them before a failover.
-func (s *Sidecar) virtualIPConditions() []state.Condition {
-	if s.virtualIP == nil {
-		return nil
-	}
-	configured, _ := s.cfg.VirtualIP()
-	address := configured.Addr.String()
-	node := s.cfg.Node.Name
-	failed := func(cause, hint string) []state.Condition {
-		return []state.Condition{{ID: state.VirtualIPFailed, Object: address + ": " + cause, CustomHint: hint}}
-	}
-
-	err := errors.Join(vip.CheckCapabilities(), s.virtualIP.Failure())
-	switch {
-	case errors.Is(err, vip.ErrNotAllowed):
-		return failed(vip.ErrNotAllowed.Error(),
-			"run `sudo resilver install` on "+node+"; without systemd, grant them as docs/virtual-ip.md describes")
-	case errors.Is(err, vip.ErrNotOurs):
-		return failed(vip.ErrNotOurs.Error(),
-			"check node.virtual_ip on "+node+"; if it is right, remove the address from the network configuration and from other failover tools")
-	case errors.Is(err, vip.ErrNoInterface):
-		return failed(vip.ErrNoInterface.Error(),
-			"check node.virtual_ip on "+node+"; for an address outside the subnet, name the interface, as in `"+quote.YAML(address+" dev eth0")+"`")
-	case err != nil:
-		return failed(state.OneLine(err.Error()), "check the network interface on "+node+"; resilver keeps retrying")
-	}
-
-	if obs := s.lastObservation(); obs.Reachable && !configured.IsCoveredBy(obs.BindAddress, obs.Flavor == "mariadb") {
-		return failed("mysqld does not listen on it", "set `bind_address=*` in the option file on "+node+", and restart mysqld")
-	}
-	return nil
 }
 
 // runStandbyVirtualIP manages the virtual IP in the standby fence process, until ctx is cancelled. It acts only while

@@ -77,7 +77,7 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 	defer d.checking.Unlock()
 
 	previous := d.record.Get().Run
-	if obs.Run().Same(state.Run{RunID: previous.RunID, ServerStart: previous.Started}) && previous.BootID == proc.BootID() {
+	if d.HasChecked(obs.Run()) {
 		d.refreshDurability(obs)
 		if obs.Writable() {
 			d.record.Update(func(r *crashRecord) { r.Intact = true })
@@ -126,6 +126,12 @@ func (d *CrashDetector) Check(ctx context.Context, obs state.Observation) error 
 		d.log.Warn("mysqld crashed and may have lost committed rows; its data is not trusted until verified", "setting", setting)
 	}
 	return nil
+}
+
+// HasChecked reports whether run is the mysqld that Check has seen last.
+func (d *CrashDetector) HasChecked(run state.Run) bool {
+	last := d.record.Get().Run
+	return run.Same(state.Run{RunID: last.RunID, ServerStart: last.Started}) && last.BootID == proc.BootID()
 }
 
 // unsafeSetting returns the durability setting, as name=value, through which a crash between two runs of mysqld could

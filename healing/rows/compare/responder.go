@@ -22,7 +22,7 @@ type Responder struct {
 }
 
 // Probes gives the latest probe of the local server.
-type Probes interface{ LastObservation() state.Observation }
+type Probes interface{ Observation() state.Observation }
 
 // NewResponder returns a Responder with an empty cache.
 func NewResponder(server *mysql.Server, probes Probes) *Responder {
@@ -63,7 +63,7 @@ func (r *Responder) Respond(ctx context.Context, req model.ChecksumRequest, requ
 // earlier. It ignores the cache if req requires the primary and the local server is not writable.
 func (r *Responder) cachedChecksums(req model.ChecksumRequest, requestedAt time.Time) (model.Checksums, bool) {
 	sums, found := r.cache.find(req, requestedAt)
-	obs := r.probes.LastObservation()
+	obs := r.probes.Observation()
 	if !found || req.RequirePrimary && !obs.Writable() {
 		return model.Checksums{}, false
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
 )
 
@@ -64,8 +65,21 @@ func (s *Scanner) requestAfterCrash() {
 // EqualSince returns the time since which every table has been found equal to the primary's. It is zero if a table has
 // not been compared, or if rows differ. If the primary has no table that can be compared, it returns the time since
 // which that is known.
-func (s *Scanner) EqualSince() time.Time {
-	if verified := s.VerifiedSince(); !verified.IsZero() {
+func (s *Scanner) EqualSince() time.Time { return s.equalSince(s.VerifiedSince()) }
+
+// Comparison returns the scanner's results for a pass of the watchdog loop.
+func (s *Scanner) Comparison() pass.RowComparison {
+	verified := s.VerifiedSince()
+	return pass.RowComparison{
+		VerifiedAt:   verified,
+		EqualSince:   s.equalSince(verified),
+		Differs:      s.DataCondition() != nil,
+		Unrepairable: s.Unrepairable(),
+	}
+}
+
+func (s *Scanner) equalSince(verified state.Stamp) time.Time {
+	if !verified.IsZero() {
 		return verified.Time
 	}
 

@@ -7,51 +7,53 @@ import (
 	"hash/crc32"
 	"log/slog"
 	"math/rand/v2"
-	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
-	"resilver/watchdog/sys/retry"
+	"resilver/watchdog/sys/statedir"
 )
 
 // Options configures a [Checker].
 type Options struct {
-	Node            string
-	Interval        func() time.Duration // the approximate time between two checks; 0 disables them
-	MaxReportAge    time.Duration
-	PrimaryOnly     func() []string // schemas and tables that intentionally exist only on the primary
-	DataID          func() string   // changes when a rebuild replaces the data
-	Server          *mysql.Server
-	Cluster         model.Cluster
-	Peers           model.Peers
-	LastObservation func() state.Observation
-	Logger          *slog.Logger
+	Interval    func() time.Duration // the approximate time between two checks; 0 disables them
+	PrimaryOnly func() []string      // schemas and tables that intentionally exist only on the primary
+	DataID      func() string        // changes when a rebuild replaces the data
+	Server      *mysql.Server
+	Peers       model.Peers
+	Files       *statedir.Dir
+	Logger      *slog.Logger
 }
 
 // Checker periodically checks that this replica has all of the primary's schemas, tables, indexes and routines. An
 // object that was dropped only here causes no replication error until the primary writes to it.
 type Checker struct {
-	opts Options
+	opts  Options
+	found *statedir.File[finding]
 
-	mu      sync.Mutex
-	missing []string // sorted
-	digest  string   // of missing
-	dataID  string   // the data that lacks them
-	primary string
-	since   state.Stamp
+	// These belong to Poll.
+	lastStart    time.Time
+	lastDuration time.Duration
+	jitter       float64
+	comparedWith string // the primary at this process's last check
 }
 
-// New returns a Checker, or an error if an option is missing.
-func New(opts Options) (*Checker, error) {
-	if opts.Node == "" || opts.Interval == nil || opts.PrimaryOnly == nil || opts.DataID == nil || opts.Server == nil ||
-		opts.Cluster == nil || opts.Peers == nil || opts.LastObservation == nil || opts.Logger == nil {
-		return nil, errors.New("schema check: a required dependency is missing")
-	}
-	return &Checker{opts: opts}, nil
+// finding is the content of schema.json. It stays until a check succeeds or the data is replaced.
+type finding struct {
+	DataID  string      `json:"data"` // the data that lacks the objects
+	Primary string      `json:"primary"`
+	Since   state.Stamp `json:"since"`
+	Missing string      `json:"missing"` // abbreviated
+	Digest  string      `json:"digest"`  // of the whole list
+}
+
+// New returns a Checker. A random offset keeps the nodes from all checking at the same time.
+func New(opts Options) *Checker {
+	found := statedir.Open[finding](opts.Files, statedir.SchemaFile)
+	return &Checker{opts: opts, found: found, lastStart: time.Now(), jitter: rand.Float64()}
 }
 
 // catchUpTimeout is how long this node may take to reach the position of the primary's snapshot.
@@ -60,61 +62,40 @@ const catchUpTimeout = 30 * time.Second
 // dutyCycleDivisor limits the checks to 1/200 of the time.
 const dutyCycleDivisor = 200
 
-// settingsPollInterval is how soon a changed interval takes effect.
-const settingsPollInterval = time.Minute
-
-// recheckPause is the pause between checks while the reported differences are those from a former primary.
+// recheckPause is the pause between checks while the reported differences are those from a former primary, or from before
+// this sidecar started.
 const recheckPause = 10 * time.Second
 
-// Run periodically compares this replica's schema with the primary's, until ctx is cancelled. A random offset keeps the
-// nodes from all checking at the same time.
-func (c *Checker) Run(ctx context.Context) error {
-	lastStart := time.Now()
-	var lastDuration time.Duration
-	jitter := rand.Float64()
-
-	for {
-		wait := settingsPollInterval
-		if interval := c.opts.Interval(); interval > 0 {
-			period := max(time.Duration(jitter*float64(interval)), dutyCycleDivisor*lastDuration)
-			if c.resultPredatesPrimary() {
-				period = min(period, lastDuration+recheckPause)
-			}
-			wait = min(wait, period-time.Since(lastStart))
-		}
-		if wait > 0 {
-			if retry.Wait(ctx, wait) != nil {
-				return nil
-			}
-			continue
-		}
-
-		lastStart = time.Now()
-		if err := c.check(ctx); err != nil && ctx.Err() == nil {
-			c.opts.Logger.Debug("skipped the schema check against the primary", "error", err)
-		}
-		lastDuration = time.Since(lastStart)
-		jitter = 0.9 + rand.Float64()/5
+// Poll compares this replica's schema with the primary's if that is due.
+func (c *Checker) Poll(ctx context.Context, r *pass.Result) {
+	interval := c.opts.Interval()
+	if interval <= 0 {
+		c.record("", "", nil) // nothing could ever withdraw it
+		return
 	}
-}
 
-// resultPredatesPrimary reports whether this node has differences from a node that is no longer the primary. They keep
-// it out of service, although the new primary may have the same schema as this node.
-func (c *Checker) resultPredatesPrimary() bool {
-	primary := state.RoleOf(c.opts.Cluster.View(), c.opts.Node, c.opts.MaxReportAge).Primary
+	period := max(time.Duration(c.jitter*float64(interval)), dutyCycleDivisor*c.lastDuration)
+	if primary := r.Role().Primary; primary != "" && primary != c.comparedWith && c.DataCondition() != nil {
+		period = min(period, c.lastDuration+recheckPause) // the finding keeps this node out of service
+	}
+	if time.Since(c.lastStart) < period {
+		return
+	}
 
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.missing) > 0 && primary != "" && primary != c.primary
+	c.lastStart = time.Now()
+	if err := c.check(ctx, &r.Snapshot); err != nil && ctx.Err() == nil {
+		c.opts.Logger.Debug("skipped the schema check against the primary", "error", err)
+	}
+	c.lastDuration = time.Since(c.lastStart)
+	c.jitter = 0.9 + rand.Float64()/5
 }
 
 // check compares this replica's schema with the primary's once, and stores which tables and other schema objects are
 // missing or different here. It clears the result if this node is the primary, or a filtered or delayed replica. If the
 // node is not replicating, the last result stays.
-func (c *Checker) check(ctx context.Context) error {
-	obs := c.opts.LastObservation()
-	source := obs.Source()
-	role := state.RoleOf(c.opts.Cluster.View(), c.opts.Node, c.opts.MaxReportAge)
+func (c *Checker) check(ctx context.Context, s *pass.Snapshot) error {
+	source := s.Local.Source()
+	role := s.Role()
 
 	expectedToDiffer := source != nil && (source.Filters != "" || source.Delay > 0)
 	if role.Role == state.RolePrimary || expectedToDiffer {
@@ -145,6 +126,7 @@ func (c *Checker) check(ctx context.Context) error {
 		return err
 	}
 
+	c.comparedWith = role.Primary
 	c.record(dataID, role.Primary, missing)
 	return nil
 }
@@ -161,35 +143,35 @@ func (c *Checker) observe(ctx context.Context) (state.Observation, error) {
 // record stores which of the primary's schema objects, such as tables, are missing or different on this node. It logs a
 // warning if there are some, unless the previous check found the same.
 func (c *Checker) record(dataID, primary string, missing []string) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	if len(missing) == 0 {
+		c.found.Set(finding{})
+		return
+	}
 
-	if len(missing) > 0 && len(c.missing) == 0 {
-		c.since = state.StampOf(time.Now())
+	before := c.found.Get()
+	next := finding{
+		DataID:  dataID,
+		Primary: primary,
+		Since:   state.StampOf(time.Now()),
+		Missing: model.AbbreviateList(missing),
+		Digest:  fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(strings.Join(missing, "\n")))),
 	}
-	if len(missing) > 0 && !slices.Equal(missing, c.missing) {
+	if before.Missing != "" && before.DataID == dataID {
+		next.Since = before.Since
+	}
+	if next.Digest != before.Digest {
 		c.opts.Logger.Warn("schema check: objects on the primary are missing or different on this node",
-			"primary", primary, "missing", model.AbbreviateList(missing))
+			"primary", primary, "missing", next.Missing)
 	}
-	c.missing = missing
-	c.digest = fmt.Sprintf("%08x", crc32.ChecksumIEEE([]byte(strings.Join(missing, "\n"))))
-	c.dataID = dataID
-	c.primary = primary
+	c.found.Set(next)
 }
 
 // DataCondition returns a health condition that names the primary's schema objects, such as tables, that the last check
 // found missing or different on this node. It returns nil if there are none.
 func (c *Checker) DataCondition() *state.Condition {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if len(c.missing) == 0 || c.dataID != c.opts.DataID() {
+	found := c.found.Get()
+	if found.Missing == "" || found.DataID != c.opts.DataID() {
 		return nil
 	}
-	return &state.Condition{
-		ID:     state.ObjectsMissing,
-		Since:  c.since,
-		Node:   c.primary,
-		Digest: c.digest,
-		Quoted: model.AbbreviateList(c.missing),
-	}
+	return &state.Condition{ID: state.ObjectsMissing, Since: found.Since, Node: found.Primary, Digest: found.Digest, Quoted: found.Missing}
 }

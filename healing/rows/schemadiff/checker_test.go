@@ -4,14 +4,10 @@ import (
 	"log/slog"
 	"testing"
 
-	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
-
-// isolatedCluster is the view of a node that sees no other.
-type isolatedCluster struct{ model.Cluster }
-
-func (isolatedCluster) View() state.View { return state.View{Self: "db1"} }
 
 // TestMissingObjectsStayReportedWithoutPrimary checks that an unreachable primary does not make a node that lacks a
 // table a donor.
@@ -28,14 +24,20 @@ func TestMissingObjectsStayReportedWithoutPrimary(t *testing.T) {
 		{"its server does not answer", nil, true},
 		{"it is filtered", []state.SourceStatus{{Receiver: running, Applier: running, Filters: "shop"}}, false},
 	} {
-		census := &Checker{opts: Options{Node: "db2", Cluster: isolatedCluster{}, DataID: func() string { return "d1" }, Logger: slog.New(slog.DiscardHandler),
-			LastObservation: func() state.Observation { return state.Observation{Sources: c.source} }}}
-		census.record("d1", "db1", []string{"table shop.orders is missing"})
-		if err := census.check(t.Context()); err != nil {
+		opts := Options{DataID: func() string { return "d1" }, Files: testFiles(t.TempDir()), Logger: slog.New(slog.DiscardHandler)}
+		New(opts).record("d1", "db1", []string{"table shop.orders is missing"})
+
+		opts.Files = testFiles(opts.Files.Path) // the sidecar restarts
+		census := New(opts)
+		if err := census.check(t.Context(), &pass.Snapshot{View: state.View{Self: "db2"}, Local: state.Observation{Sources: c.source}}); err != nil {
 			t.Error(err)
 		}
 		if got := census.DataCondition() != nil; got != c.doubted {
 			t.Errorf("%s: still in doubt: %t", c.name, got)
 		}
 	}
+}
+
+func testFiles(dir string) *statedir.Dir {
+	return &statedir.Dir{Path: dir, Logger: slog.New(slog.DiscardHandler)}
 }

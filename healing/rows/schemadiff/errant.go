@@ -2,25 +2,20 @@ package schemadiff
 
 import (
 	"context"
-	"errors"
 	"log/slog"
-	"sync"
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
-	"resilver/watchdog/sys/retry"
+	"resilver/watchdog/sys/statedir"
 )
 
 // ErrantDetectorOptions configures an [ErrantDetector].
 type ErrantDetectorOptions struct {
-	Node            string
-	Interval        func() time.Duration // between checks while nothing changes; 0: none
-	MaxReportAge    time.Duration
-	DataID          func() string // changes when a rebuild replaces the data
-	Cluster         model.Cluster
-	LastObservation func() state.Observation
-	RejoinTarget    func() string // the primary that the node has yet to be repointed to, if any
+	Interval func() time.Duration // between checks while nothing changes; 0: none
+	DataID   func() string        // changes when a rebuild replaces the data
+	Files    *statedir.Dir
 	// Find returns the transactions that this node has and its primary lacks. known is its previous result.
 	Find   func(ctx context.Context, v state.View, known model.ErrantTransactions) (model.ErrantTransactions, error)
 	Logger *slog.Logger
@@ -34,53 +29,55 @@ type ErrantDetector struct {
 	nextCheck       time.Time   // of the next periodic check; zero if there is none
 	ownGTIDs        string      // what the server had committed itself at the last check
 
-	mu            sync.Mutex
-	found         model.ErrantTransactions
-	foundTopology topologyKey
-	since         state.Stamp
+	polledAt time.Time
+	found    *statedir.File[errantFinding]
+}
+
+// errantFinding is the content of errant.json. It stays until a check succeeds or the data is changed.
+type errantFinding struct {
+	DataID       string                   `json:"data"`
+	Primary      string                   `json:"primary"`
+	Since        state.Stamp              `json:"since"`
+	Transactions model.ErrantTransactions `json:"transactions"`
 }
 
 // topologyKey identifies a server's data and source.
 type topologyKey struct{ data, source, primary string }
 
-// NewErrantDetector returns an ErrantDetector, or an error if an option is missing.
-func NewErrantDetector(opts ErrantDetectorOptions) (*ErrantDetector, error) {
-	if opts.Node == "" || opts.Interval == nil || opts.DataID == nil || opts.Cluster == nil || opts.LastObservation == nil || opts.RejoinTarget == nil || opts.Find == nil || opts.Logger == nil {
-		return nil, errors.New("errant transaction check: a required dependency is missing")
-	}
-	return &ErrantDetector{opts: opts}, nil
+// NewErrantDetector returns an ErrantDetector.
+func NewErrantDetector(opts ErrantDetectorOptions) *ErrantDetector {
+	return &ErrantDetector{opts: opts, polledAt: time.Now(), found: statedir.Open[errantFinding](opts.Files, statedir.ErrantFindingFile)}
 }
 
 const (
-	topologyPollInterval  = 5 * time.Second // reading the node's source costs nothing
+	topologyPollInterval  = 5 * time.Second // lets a role change settle first
 	errantRecheckInterval = time.Minute     // after errant transactions were found, or the check failed
 )
 
-// Run checks for errant transactions until ctx is cancelled.
-func (d *ErrantDetector) Run(ctx context.Context) error {
-	for retry.Wait(ctx, topologyPollInterval) == nil {
-		if err := d.check(ctx); err != nil && ctx.Err() == nil {
-			d.opts.Logger.Debug("cannot check for errant transactions", "error", err)
-		}
+// Poll checks for errant transactions if that is due.
+func (d *ErrantDetector) Poll(ctx context.Context, r *pass.Result) {
+	if time.Since(d.polledAt) < topologyPollInterval {
+		return
 	}
-	return nil
+	if err := d.check(ctx, r); err != nil && ctx.Err() == nil {
+		d.opts.Logger.Debug("cannot check for errant transactions", "error", err)
+	}
+	d.polledAt = time.Now()
 }
 
 // check searches for this replica's errant transactions if a search is needed, and stores the result. A search is
 // needed when the datadir, the source or the primary has changed, or the periodic check is due. It is also needed when
 // this server has written a new GTID of its own, and no errant transactions are known yet. On the primary, check only
 // clears the stored result.
-func (d *ErrantDetector) check(ctx context.Context) error {
-	view := d.opts.Cluster.View()
-	obs := d.opts.LastObservation()
-	role := state.RoleOf(view, d.opts.Node, d.opts.MaxReportAge)
+func (d *ErrantDetector) check(ctx context.Context, r *pass.Result) error {
+	obs, role := &r.Local, r.Role()
 	if role.Role == state.RolePrimary {
 		d.Reset()
 		d.checkedTopology = topologyKey{}
 		return nil
 	}
 
-	topology := topologyKey{data: d.opts.DataID(), primary: d.opts.RejoinTarget()}
+	topology := topologyKey{data: d.opts.DataID(), primary: r.State.Escalation.RepointTo}
 	if topology.primary == "" {
 		source := obs.Source()
 		if role.Role != state.RoleReplica || source == nil ||
@@ -91,10 +88,7 @@ func (d *ErrantDetector) check(ctx context.Context) error {
 		topology.primary = role.Primary
 	}
 
-	d.mu.Lock()
-	known := d.found
-	d.mu.Unlock()
-
+	known := d.found.Get().Transactions
 	ownGTIDs := state.WrittenOn(obs.Executed, obs.ServerUUID)
 	firstWrite := ownGTIDs != d.ownGTIDs && known.GTIDs == ""
 	due := !d.nextCheck.IsZero() && !time.Now().Before(d.nextCheck)
@@ -106,7 +100,7 @@ func (d *ErrantDetector) check(ctx context.Context) error {
 	if topology != d.checkedTopology {
 		known = model.ErrantTransactions{}
 	}
-	found, err := d.opts.Find(ctx, view, known)
+	found, err := d.opts.Find(ctx, r.View, known)
 	d.checkedTopology = topology
 
 	d.nextCheck = time.Time{}
@@ -124,30 +118,32 @@ func (d *ErrantDetector) check(ctx context.Context) error {
 
 // record stores the result of a check, and logs a warning for new errant transactions that change data.
 func (d *ErrantDetector) record(topology topologyKey, found model.ErrantTransactions) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
+	if found.GTIDs == "" {
+		d.Reset()
+		return
+	}
 
-	if found.GTIDs != d.found.GTIDs {
-		d.since = state.StampOf(time.Now())
-		if found.DataCondition(topology.primary, d.since) != nil {
+	before := d.found.Get()
+	next := errantFinding{DataID: topology.data, Primary: topology.primary, Since: before.Since, Transactions: found}
+	if found.GTIDs != before.Transactions.GTIDs {
+		next.Since = state.StampOf(time.Now())
+		if found.DataCondition(next.Primary, next.Since) != nil {
 			d.opts.Logger.Warn("this node has errant transactions", "primary", topology.primary, "gtids", found.GTIDs, "what", found.Changes)
 		}
 	}
-	d.found = found
-	d.foundTopology = topology
+	d.found.Set(next)
 }
 
 // Reset forgets the errant transactions that the last check found. Call it after a rebuild has changed the server's
 // data.
-func (d *ErrantDetector) Reset() { d.record(topologyKey{}, model.ErrantTransactions{}) }
+func (d *ErrantDetector) Reset() { d.found.Set(errantFinding{}) }
 
 // DataCondition returns a health condition that reports the errant transactions found by the last check. It is nil if
 // there are none, if they change no data, or if the datadir has been replaced since.
 func (d *ErrantDetector) DataCondition() *state.Condition {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.foundTopology.data != d.opts.DataID() {
+	found := d.found.Get()
+	if found.DataID != d.opts.DataID() {
 		return nil
 	}
-	return d.found.DataCondition(d.foundTopology.primary, d.since)
+	return found.Transactions.DataCondition(found.Primary, found.Since)
 }

@@ -11,7 +11,10 @@ import (
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/model/modeltest"
+	"resilver/watchdog/pass"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // changingCluster is db2's view of a cluster whose primary changes.
@@ -43,22 +46,19 @@ func TestErrantCheckFrequency(t *testing.T) {
 		var has model.ErrantTransactions
 		var fails error
 		running := state.ThreadStatus{Running: state.ThreadRunning}
-		s, err := NewErrantDetector(ErrantDetectorOptions{Node: "db2", Interval: func() time.Duration { return time.Hour }, MaxReportAge: time.Minute, DataID: func() string { return "d" }, RejoinTarget: func() string { return "" }, Cluster: cluster, Logger: slog.New(slog.DiscardHandler),
-			LastObservation: func() state.Observation {
-				cluster.mu.Lock()
-				defer cluster.mu.Unlock()
-				return state.Observation{Sources: []state.SourceStatus{{UUID: cluster.primary, Receiver: running, Applier: running}}}
-			},
+		s := NewErrantDetector(ErrantDetectorOptions{Interval: func() time.Duration { return time.Hour }, DataID: func() string { return "d" }, Files: testFiles(t.TempDir()), Logger: slog.New(slog.DiscardHandler),
 			Find: func(context.Context, state.View, model.ErrantTransactions) (model.ErrantTransactions, error) {
 				cluster.mu.Lock()
 				defer cluster.mu.Unlock()
 				looks++
 				return has, fails
 			}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		go func() { _ = s.Run(t.Context()) }()
+		go func() {
+			for retry.Wait(t.Context(), time.Second) == nil {
+				view := cluster.View()
+				s.Poll(t.Context(), resultOf(view, state.Observation{Sources: []state.SourceStatus{{UUID: view.Nodes["db2"].SourceUUID, Receiver: running, Applier: running}}}))
+			}
+		}()
 		for _, c := range []struct {
 			name    string
 			happens func()
@@ -94,25 +94,42 @@ func TestLocalWriteIsCheckedAtOnce(t *testing.T) {
 	running := state.ThreadStatus{Running: state.ThreadRunning}
 	obs := state.Observation{ServerUUID: modeltest.UUID("db2"), Sources: []state.SourceStatus{{Receiver: running, Applier: running}}}
 	checks := 0
-	detector := ErrantDetector{opts: ErrantDetectorOptions{
-		Node: "db2", MaxReportAge: time.Minute, Cluster: &changingCluster{primary: "db1"},
-		Interval:        func() time.Duration { return time.Hour },
-		DataID:          func() string { return "data" },
-		RejoinTarget:    func() string { return "" },
-		LastObservation: func() state.Observation { return obs },
+	detector := NewErrantDetector(ErrantDetectorOptions{
+		Interval: func() time.Duration { return time.Hour },
+		DataID:   func() string { return "data" },
+		Files:    testFiles(t.TempDir()),
 		Find: func(context.Context, state.View, model.ErrantTransactions) (model.ErrantTransactions, error) {
 			checks++
 			return model.ErrantTransactions{}, nil
 		},
-	}}
+	})
 
 	for _, step := range []struct {
 		executed string
 		checks   int
 	}{{"db1:1-5", 1}, {"db1:1-9", 1}, {"db1:1-9,db2:1", 2}, {"db1:1-12,db2:1", 2}} {
 		obs.Executed = modeltest.GTIDs(step.executed)
-		if err := detector.check(t.Context()); err != nil || checks != step.checks {
+		if err := detector.check(t.Context(), resultOf((&changingCluster{primary: "db1"}).View(), obs)); err != nil || checks != step.checks {
 			t.Errorf("at %s: %d checks, want %d: %v", step.executed, checks, step.checks, err)
 		}
+	}
+}
+
+func resultOf(view state.View, local state.Observation) *pass.Result {
+	return &pass.Result{Snapshot: pass.Snapshot{View: view, Local: local, Policy: policy.Policy{MaxReportAge: time.Minute}}}
+}
+
+func TestErrantFindingOutlastsTheSidecarButNotTheData(t *testing.T) {
+	dir := t.TempDir()
+	start := func(dataID string) *ErrantDetector {
+		return NewErrantDetector(ErrantDetectorOptions{DataID: func() string { return dataID }, Files: testFiles(dir), Logger: slog.New(slog.DiscardHandler)})
+	}
+	start("old").record(topologyKey{data: "old", primary: "db1"}, model.ErrantTransactions{GTIDs: "u2:1", Changes: []string{"a.b (1 row)"}})
+
+	if start("old").DataCondition() == nil {
+		t.Error("a restart of the sidecar has withdrawn the finding")
+	}
+	if c := start("new").DataCondition(); c != nil {
+		t.Errorf("the finding applies to a clone: %+v", c)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"resilver/config/quote"
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
 )
@@ -58,8 +59,8 @@ type Options struct {
 // Tracker follows this node's external source. The zero value knows of none, so that the server's client can refer
 // to it before [Tracker.Init].
 type Tracker struct {
-	opts         Options
-	observations chan state.Observation // capacity 1
+	opts       Options
+	lastLogged string // belongs to Poll
 
 	mu        sync.Mutex
 	file      *statedir.File[Channel] // nil before Init
@@ -72,7 +73,6 @@ func (t *Tracker) Init(opts Options) {
 	defer t.mu.Unlock()
 
 	t.opts = opts
-	t.observations = make(chan state.Observation, 1)
 	t.file = statedir.Open[Channel](opts.Files, statedir.ExternalSourceFile)
 }
 
@@ -99,7 +99,7 @@ func (t *Tracker) otherNodeIsPrimary(record *state.PrimaryRecord) bool {
 
 // Conditions returns the stored condition that describes the replication channel from outside the cluster, for the
 // node's status. It returns nil if there is nothing to report.
-func (t *Tracker) Conditions() []state.Condition {
+func (t *Tracker) Conditions(*pass.Snapshot) []state.Condition {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.condition.ID == "" {
@@ -108,31 +108,16 @@ func (t *Tracker) Conditions() []state.Condition {
 	return []state.Condition{t.condition}
 }
 
-// Notify hands a probe of the local server to [Tracker.Run] without blocking. It drops the probe if another is still
-// waiting.
-func (t *Tracker) Notify(obs state.Observation) {
-	select {
-	case t.observations <- obs:
-	default:
+// Poll keeps track of the primary's replication channel from outside the cluster, and removes that channel from a former
+// primary. It does nothing while a rebuild is changing the server.
+func (t *Tracker) Poll(ctx context.Context, r *pass.Result) {
+	if r.Rebuild.ChangesServer() {
+		return
 	}
-}
-
-// Run keeps track of the primary's replication channel from outside the cluster, and removes that channel from a former
-// primary. It acts on each probe of the local server that [Tracker.Notify] passes in, until ctx is cancelled.
-func (t *Tracker) Run(ctx context.Context) error {
-	lastLogged := ""
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case obs := <-t.observations:
-			err := t.handle(ctx, &obs)
-			if err == nil {
-				lastLogged = ""
-			} else if ctx.Err() == nil && quote.Changed(&lastLogged, err.Error()) {
-				t.opts.Logger.Error("cannot manage the external source", "error", err)
-			}
-		}
+	if err := t.handle(ctx, new(r.Local)); err == nil {
+		t.lastLogged = ""
+	} else if ctx.Err() == nil && quote.Changed(&t.lastLogged, err.Error()) {
+		t.opts.Logger.Error("cannot manage the external source", "error", err)
 	}
 }
 

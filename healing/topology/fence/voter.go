@@ -161,6 +161,13 @@ func (v *LeaseVoter) Liveness() (liveness model.Liveness, epoch uint64) {
 	return liveness, record.Epoch
 }
 
+// Overdue reports whether the primary's last renewal arrived more than half the lease's TTL ago.
+func (v *LeaseVoter) Overdue() bool {
+	lease := v.record().CurrentLease()
+	liveness, _ := v.Liveness()
+	return lease != nil && liveness.SinceRenewal > lease.TTL()/2
+}
+
 // protectedFor returns how long this voter has seen the record say that semi-sync protects commits. The record's own
 // time is by another host's clock. The caller holds mu.
 func (v *LeaseVoter) protectedFor(managed *state.ManagedSemiSync) time.Duration {

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -43,7 +44,7 @@ type CommitMonitor struct {
 
 // Conditions returns the status conditions for a hung disk and for stalled commits, as of the last check. It never
 // blocks.
-func (m *CommitMonitor) Conditions() []state.Condition {
+func (m *CommitMonitor) Conditions(*pass.Snapshot) []state.Condition {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.conditions

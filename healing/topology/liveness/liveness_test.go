@@ -18,7 +18,9 @@ import (
 	"resilver/config/secret"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
 
 // fakeHost is a server and its disk.
@@ -90,7 +92,7 @@ func TestCommitMonitorDetectsHungDisksAndStalledCommits(t *testing.T) {
 			_ = monitor.Run(ctx)
 
 			var ids []state.ID
-			for _, found := range monitor.Conditions() {
+			for _, found := range monitor.Conditions(nil) {
 				ids = append(ids, found.ID)
 			}
 			if got := fmt.Sprint(ids); got != c.want {
@@ -173,7 +175,7 @@ func TestOnlyFailedConnectsMakeTheSQLPortUnreachable(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			primary := &fakePrimary{}
 			probe := primary.newProbe()
-			go func() { _ = probe.Run(t.Context()) }()
+			go probe.pollUntilDone(t.Context())
 
 			for _, err := range []error{c.before, c.after} {
 				primary.set(err, c.receiver)
@@ -208,7 +210,7 @@ func TestRejectedLoginIsNotRepeated(t *testing.T) {
 		probe := primary.newProbe()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
-		_ = probe.Run(ctx)
+		probe.pollUntilDone(ctx)
 
 		if reply := probe.Probe(t.Context(), "db1"); reply != model.ReplyWithoutLogin || primary.logins != 1 {
 			t.Errorf("the reply is %q after %d logins", reply, primary.logins)
@@ -291,5 +293,15 @@ func TestHostDiskReadsTheDeviceCounter(t *testing.T) {
 	}
 	if sectors := (HostDisk{}).SectorsWritten(unix.Mkdev(major, minor)); sectors == "" {
 		t.Errorf("no counter for device %s", devices[0].Name())
+	}
+}
+
+func (p *PrimaryProbe) test(ctx context.Context) {
+	p.Poll(ctx, &pass.Result{Snapshot: pass.Snapshot{View: p.View(), Local: p.LastObservation()}})
+}
+
+func (p *PrimaryProbe) pollUntilDone(ctx context.Context) {
+	for retry.Wait(ctx, time.Second) == nil {
+		p.test(ctx)
 	}
 }

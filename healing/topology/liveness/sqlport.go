@@ -11,8 +11,8 @@ import (
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
-	"resilver/watchdog/sys/retry"
 )
 
 const (
@@ -41,7 +41,7 @@ type PrimaryProbe struct {
 	ReadOnly func(context.Context, mysql.SourceConfig) (bool, error)
 	Connect  func(ctx context.Context, address string) error
 
-	// These belong to Run.
+	// These belong to Poll.
 	received  string
 	connected bool // the I/O thread was connected
 	testedAt  time.Time
@@ -72,19 +72,22 @@ func (p *PrimaryProbe) setUnreachable(node string) {
 	p.unreachable = node
 }
 
-// Run periodically tests whether this replica can connect to the primary's SQL port, until ctx is cancelled.
-func (p *PrimaryProbe) Run(ctx context.Context) error {
-	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
-		p.test(ctx)
+// SQLPortConditions is the [pass.Check] of a primary to whose SQL port its replicas cannot connect.
+func SQLPortConditions(s *pass.Snapshot) []state.Condition {
+	view := s.View
+	if view.Primary == nil || view.Primary.Node != view.Self || !view.Nodes[view.Self].Reachable {
+		return nil
+	}
+	if c := view.SQLPortCondition(s.Policy.MaxReportAge); c.ID != "" {
+		return []state.Condition{c}
 	}
 	return nil
 }
 
-// test checks whether this replica can connect to the primary's SQL port, if such a check is due. It stores the outcome
+// Poll checks whether this replica can connect to the primary's SQL port, if such a check is due. It stores the outcome
 // for [PrimaryProbe.Unreachable] and [PrimaryProbe.LinkDown].
-func (p *PrimaryProbe) test(ctx context.Context) {
-	view := p.View()
-	obs := p.LastObservation()
+func (p *PrimaryProbe) Poll(ctx context.Context, r *pass.Result) {
+	view, obs := r.View, &r.Local
 	src := obs.Source()
 	if view.Primary == nil || view.Primary.Node == view.Self || src == nil {
 		p.setUnreachable("")

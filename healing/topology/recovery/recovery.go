@@ -5,6 +5,7 @@ import (
 
 	"resilver/healing/node/mysqld"
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
 )
 
@@ -19,17 +20,7 @@ type Facts struct {
 	MaxReportAge time.Duration     // older gossip reports are stale
 	Local        state.Observation // this node's server
 	Accepted     *model.Acceptance // the last `resilver accept`, if any
-	Scan         Comparison
-}
-
-// Comparison is the result of comparing this node's rows with the primary's.
-type Comparison struct {
-	// EqualSince is the start time of the comparison that found all rows equal, or zero if none has.
-	EqualSince time.Time
-	// Differs is true if rows currently differ.
-	Differs bool
-	// Unrepairable is true if an in-place repair cannot fix the difference.
-	Unrepairable bool
+	Scan         pass.RowComparison
 }
 
 func (f Facts) isPrimary() bool { return f.View.Primary != nil && f.View.Primary.Node == f.View.Self }
@@ -103,10 +94,7 @@ func (f Facts) replicasConfirm(crash mysqld.Crash) (confirmed, possible bool) {
 			// This replica's rows prove nothing about the primary's.
 		default:
 			possible = true
-
-			// Compare ages rather than timestamps, because the nodes' clocks differ.
-			sinceVerified := node.Age + node.Time.Sub(node.RowsVerifiedAt.Time)
-			if !node.RowsVerifiedAt.IsZero() && sinceVerified < sinceCrash {
+			if !node.RowsVerifiedAt.IsZero() && node.AgeOf(node.RowsVerifiedAt) < sinceCrash {
 				confirmed = true
 			}
 		}

@@ -7,6 +7,7 @@ import (
 
 	"resilver/healing/node/mysqld"
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
 )
 
@@ -37,7 +38,7 @@ func (f Facts) withNode(name string, change func(*state.NodeView)) Facts {
 	return f
 }
 
-func (f Facts) withScan(c Comparison) Facts {
+func (f Facts) withScan(c pass.RowComparison) Facts {
 	f.Scan = c
 	return f
 }
@@ -60,10 +61,10 @@ func TestCrashConditionsLastUntilRowsAreVerified(t *testing.T) {
 		want  []state.ID
 	}{
 		"a replica not compared yet":                               {factsAt("db2"), unverified},
-		"compared before the crash":                                {factsAt("db2").withScan(Comparison{EqualSince: now.Add(-time.Hour)}), unverified},
-		"compared since the crash":                                 {factsAt("db2").withScan(Comparison{EqualSince: now}), nil},
-		"compared with a primary that crashed":                     {factsAt("db2", "db1").withScan(Comparison{EqualSince: now}), unverified},
-		"differences that cannot be repaired":                      {factsAt("db2").withScan(Comparison{Differs: true, Unrepairable: true}), []state.ID{state.CrashUnverified, state.CrashDamaged}},
+		"compared before the crash":                                {factsAt("db2").withScan(pass.RowComparison{EqualSince: now.Add(-time.Hour)}), unverified},
+		"compared since the crash":                                 {factsAt("db2").withScan(pass.RowComparison{EqualSince: now}), nil},
+		"compared with a primary that crashed":                     {factsAt("db2", "db1").withScan(pass.RowComparison{EqualSince: now}), unverified},
+		"differences that cannot be repaired":                      {factsAt("db2").withScan(pass.RowComparison{Differs: true, Unrepairable: true}), []state.ID{state.CrashUnverified, state.CrashDamaged}},
 		"a primary with intact replicas":                           {factsAt("db1"), warned},
 		"a primary whose replica compared before the crash":        {factsAt("db1").withNode("db2", verifiedAgo(2*time.Minute)), warned},
 		"a primary whose replica compared since the crash":         {factsAt("db1").withNode("db2", verifiedAgo(time.Second)), nil},
@@ -79,7 +80,7 @@ func TestCrashConditionsLastUntilRowsAreVerified(t *testing.T) {
 }
 
 func TestIntactReplicaIsNotRepairedFromACrashedPrimary(t *testing.T) {
-	differs := Comparison{Differs: true}
+	differs := pass.RowComparison{Differs: true}
 	conditions := Conditions(mysqld.Crash{}, factsAt("db2", "db1").withScan(differs))
 	if !slices.Equal(conditionIDs(conditions), []state.ID{state.CrashDispute}) {
 		t.Errorf("beside a crashed primary: %v", conditions)

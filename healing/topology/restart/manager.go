@@ -15,6 +15,7 @@ import (
 	"resilver/healing/node/replication"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/proc"
 	"resilver/watchdog/sys/statedir"
@@ -130,7 +131,7 @@ func (m *Manager) updateOrWarn(change func(*job)) { _ = m.update(change) }
 // Conditions returns the node's status condition while a restart is running, or after one has left mysqld down, and
 // otherwise nil. The condition keeps load balancers and automatic healing away from the node. A server that did not
 // start again must not be rebuilt automatically, because a clone does not fix its options.
-func (m *Manager) Conditions() []state.Condition {
+func (m *Manager) Conditions(*pass.Snapshot) []state.Condition {
 	switch j := m.current(); {
 	case j.Running():
 		return []state.Condition{{ID: state.Restarting}}

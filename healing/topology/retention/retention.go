@@ -2,15 +2,14 @@ package retention
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"slices"
 	"sync"
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
-	"resilver/watchdog/sys/retry"
 )
 
 const (
@@ -23,17 +22,6 @@ const (
 	maxHealthyLag = time.Minute
 )
 
-// Options configures a Monitor.
-type Options struct {
-	Node            string
-	Interval        time.Duration // between checks of the replicas' gossip reports
-	MaxReportAge    time.Duration // older reports are stale
-	Server          Server
-	Cluster         model.Cluster
-	LastObservation func() state.Observation // the last probe of this node's server
-	Logger          *slog.Logger
-}
-
 // Server is this node's mysqld.
 type Server interface {
 	// BinlogPurgeTime returns when the server will purge the next binary log that a replica with the
@@ -43,8 +31,9 @@ type Server interface {
 
 // Monitor watches the replicas while this node is the primary.
 type Monitor struct {
-	opts     Options
-	replicas map[string]*replicaPosition // by node name; used only by Run
+	server   Server
+	log      *slog.Logger
+	replicas map[string]*replicaPosition // by node name; used only by Poll
 
 	mu     sync.Mutex
 	purges map[string]state.Stamp
@@ -59,23 +48,9 @@ type replicaPosition struct {
 	deadline  time.Time          // last result of purgeDeadline
 }
 
-// New validates the options and returns a Monitor.
-func New(opts Options) (*Monitor, error) {
-	missingSetting := opts.Node == "" || opts.Interval <= 0 || opts.MaxReportAge <= 0
-	missingDependency := opts.Server == nil || opts.Cluster == nil || opts.LastObservation == nil || opts.Logger == nil
-	if missingSetting || missingDependency {
-		return nil, errors.New("retention: a required dependency is missing")
-	}
-	return &Monitor{opts: opts, replicas: map[string]*replicaPosition{}}, nil
-}
-
-// Run periodically checks whether this primary is about to purge binary logs that a replica still needs, until ctx
-// ends.
-func (m *Monitor) Run(ctx context.Context) error {
-	for retry.Wait(ctx, retry.UntilNextTick(m.opts.Interval)) == nil {
-		m.check(ctx)
-	}
-	return nil
+// New returns a Monitor.
+func New(server Server, log *slog.Logger) *Monitor {
+	return &Monitor{server: server, log: log, replicas: map[string]*replicaPosition{}}
 }
 
 // UpcomingPurges returns, by replica, when this primary will purge binary logs that the replica still needs. The result
@@ -86,20 +61,20 @@ func (m *Monitor) UpcomingPurges() map[string]state.Stamp {
 	return m.purges
 }
 
-// check works out, for each replica, when this primary will purge binary logs that the replica still needs. It starts
+// Poll works out, for each replica, when this primary will purge binary logs that the replica still needs. It starts
 // from the replicas' gossip reports, and stores the result for [Monitor.UpcomingPurges].
-func (m *Monitor) check(ctx context.Context) {
-	view := m.opts.Cluster.View()
+func (m *Monitor) Poll(ctx context.Context, r *pass.Result) {
+	view := r.View
 	deadlines := map[string]time.Time{}
 
-	switch state.RoleOf(view, m.opts.Node, m.opts.MaxReportAge).Role {
+	switch r.Role().Role {
 	case state.RoleUnknown:
 		return // usually transient, so keep the last result
 	case state.RoleReplica:
 		clear(m.replicas)
 	case state.RolePrimary:
-		for _, name := range state.ReplicasOf(view, m.opts.Node) {
-			if deadline := m.purgeDeadline(ctx, view.Nodes[name]); !deadline.IsZero() {
+		for _, name := range state.ReplicasOf(view, view.Self) {
+			if deadline := m.purgeDeadline(ctx, &r.Snapshot, view.Nodes[name]); !deadline.IsZero() {
 				deadlines[name] = deadline
 			}
 		}
@@ -113,7 +88,7 @@ func (m *Monitor) check(ctx context.Context) {
 // purgeDeadline returns when this primary will purge binary logs that the replica node needs, or zero if that is not
 // soon. It queries mysqld as soon as the replica is stopped or lagging (see atRisk), and then every queryInterval. In
 // between it returns the last result.
-func (m *Monitor) purgeDeadline(ctx context.Context, node state.NodeView) time.Time {
+func (m *Monitor) purgeDeadline(ctx context.Context, s *pass.Snapshot, node state.NodeView) time.Time {
 	replica := m.replicas[node.Node]
 	if replica == nil {
 		replica = &replicaPosition{}
@@ -123,8 +98,8 @@ func (m *Monitor) purgeDeadline(ctx context.Context, node state.NodeView) time.T
 		replica.executed = node.Executed
 	}
 
-	lag, atRisk := m.atRisk(node)
-	if !atRisk || replica.executed == "" {
+	lag, isAtRisk := atRisk(s, node)
+	if !isAtRisk || replica.executed == "" {
 		*replica = replicaPosition{executed: replica.executed}
 		return time.Time{}
 	}
@@ -143,10 +118,10 @@ func (m *Monitor) purgeDeadline(ctx context.Context, node state.NodeView) time.T
 	}
 	replica.queriedAt = now
 
-	purgeAt, retention, err := m.opts.Server.BinlogPurgeTime(ctx, replica.executed)
+	purgeAt, retention, err := m.server.BinlogPurgeTime(ctx, replica.executed)
 	if err != nil {
 		if ctx.Err() == nil {
-			m.opts.Logger.Debug("cannot determine when the binary logs that a replica needs will be purged",
+			m.log.Debug("cannot determine when the binary logs that a replica needs will be purged",
 				"replica", node.Node, "error", err)
 		}
 		return replica.deadline
@@ -172,9 +147,9 @@ func (p *replicaPosition) addSample(sample model.BinlogNeed) {
 func (m *Monitor) logDeadlineChange(replica string, previous, current time.Time) {
 	switch {
 	case alreadyPurged(current) && !alreadyPurged(previous):
-		m.opts.Logger.Warn("binary logs that a replica needs have been purged", "replica", replica)
+		m.log.Warn("binary logs that a replica needs have been purged", "replica", replica)
 	case previous.IsZero() && !current.IsZero():
-		m.opts.Logger.Warn("binary logs that a replica needs are about to be purged",
+		m.log.Warn("binary logs that a replica needs are about to be purged",
 			"replica", replica, "at", state.StampOf(current).String())
 	}
 }
@@ -184,21 +159,21 @@ func alreadyPurged(deadline time.Time) bool { return deadline.Unix() == 0 }
 
 // atRisk returns a replica's lag, and whether the replica may need old binary logs because it is disconnected, stopped,
 // unhealthy or lagging. The lag is unknown if the replica reports none, is unreachable or is being rebuilt.
-func (m *Monitor) atRisk(node state.NodeView) (state.Lag, bool) {
+func atRisk(s *pass.Snapshot, node state.NodeView) (state.Lag, bool) {
 	switch {
 	case node.Progress.ChangesServer():
 		// The replica is being rebuilt and gets the missing transactions with the clone.
 		return state.Lag{}, false
-	case !node.Fresh(m.opts.MaxReportAge):
+	case !node.Fresh(s.Policy.MaxReportAge):
 		// Its sidecar is unreachable, but a replica that is still connected may be healthy.
-		obs := m.opts.LastObservation()
+		obs := &s.Local
 		return state.Lag{}, obs.Reachable && !slices.Contains(obs.Attached, node.ServerUUID)
 	case node.LagSeconds == nil:
 		return state.Lag{}, true
 	}
 
 	lag := state.Lag{Behind: time.Duration(*node.LagSeconds * float64(time.Second)), Known: true}
-	replicaState := m.opts.Cluster.View().StateOf(node.Node, m.opts.Node, m.opts.MaxReportAge)
+	replicaState := s.View.StateOf(node.Node, s.View.Self, s.Policy.MaxReportAge)
 	serving := replicaState.May(state.CountAsServing) == state.Yes
 	return lag, !serving || lag.Behind > maxHealthyLag
 }

@@ -8,6 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"resilver/watchdog/pass"
+	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -17,8 +19,6 @@ type fakeCluster struct{ nodes map[string]state.NodeView }
 func (c *fakeCluster) View() state.View {
 	return state.View{Self: "db1", Nodes: c.nodes}
 }
-
-func (c *fakeCluster) Publish(state.Report) {}
 
 func (cluster *fakeCluster) editNode(name string, f func(*state.NodeView)) {
 	n := cluster.nodes[name]
@@ -60,7 +60,7 @@ func healthyNode(name, source string) state.NodeView {
 }
 
 // newTestMonitor returns the monitor of db1, the primary of the chain db1 -> db2 -> db3, and the fakes that it reads.
-func newTestMonitor(t *testing.T) (*Monitor, *fakeCluster, *fakeServer, *state.Observation) {
+func newTestMonitor(t *testing.T) (testMonitor, *fakeCluster, *fakeServer, *state.Observation) {
 	t.Helper()
 	cluster := &fakeCluster{map[string]state.NodeView{
 		"db1": healthyNode("db1", ""),
@@ -70,19 +70,7 @@ func newTestMonitor(t *testing.T) (*Monitor, *fakeCluster, *fakeServer, *state.O
 	server := &fakeServer{purgeAt: time.Now().Add(5 * time.Hour)}
 	obs := &state.Observation{Reachable: true}
 
-	monitor, err := New(Options{
-		Node:            "db1",
-		Interval:        time.Second,
-		MaxReportAge:    5 * time.Second,
-		Server:          server,
-		Cluster:         cluster,
-		LastObservation: func() state.Observation { return *obs },
-		Logger:          slog.New(slog.DiscardHandler),
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return monitor, cluster, server, obs
+	return testMonitor{New(server, slog.New(slog.DiscardHandler)), cluster, obs}, cluster, server, obs
 }
 
 // TestStoppedReplicaIsReportedAtOnce also checks that the purge time is queried once a minute, and never for a healthy
@@ -173,7 +161,7 @@ func TestPastPurgeIsLoggedOnceWithoutATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		monitor, cluster, server, _ := newTestMonitor(t)
 		var log strings.Builder
-		monitor.opts.Logger, server.purgeAt = slog.New(slog.NewTextHandler(&log, nil)), time.Unix(0, 0)
+		monitor.log, server.purgeAt = slog.New(slog.NewTextHandler(&log, nil)), time.Unix(0, 0)
 		cluster.editNode("db2", func(n *state.NodeView) { n.Class, n.LagSeconds = state.ClassStopped, nil })
 		for range 2 {
 			monitor.check(t.Context())
@@ -183,4 +171,14 @@ func TestPastPurgeIsLoggedOnceWithoutATime(t *testing.T) {
 			t.Errorf("the log is %q", logged)
 		}
 	})
+}
+
+type testMonitor struct {
+	*Monitor
+	cluster *fakeCluster
+	local   *state.Observation
+}
+
+func (m testMonitor) check(ctx context.Context) {
+	m.Poll(ctx, &pass.Result{Snapshot: pass.Snapshot{View: m.cluster.View(), Local: *m.local, Policy: policy.Policy{MaxReportAge: 5 * time.Second}}})
 }

@@ -7,6 +7,7 @@ import (
 
 	"resilver/healing/topology/promotion"
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
 )
 
@@ -223,4 +224,9 @@ func reasonsOf(findings []promotion.Finding) (reasons []string) {
 		reasons = append(reasons, f.Reason)
 	}
 	return reasons
+}
+
+// NeverCandidate is the [pass.Check] of a node with node.candidate: never.
+func NeverCandidate(*pass.Snapshot) []state.Condition {
+	return []state.Condition{{ID: state.NotCandidate}}
 }

@@ -146,7 +146,7 @@ func (d *Dispatcher) needsFailover(ctx context.Context, primary *state.PrimaryRe
 	if d.Local.PrimaryUnresponsive() {
 		return true
 	}
-	if slices.Contains(req.Override, guardFenced) && d.Local.LeaseOverdue() {
+	if slices.Contains(req.Override, guardFenced) && d.Local.opts.LeaseVoter.Overdue() {
 		return true
 	}
 

@@ -152,14 +152,6 @@ func (r *Reconciler) PrimaryUnresponsive() bool {
 	return overdue || record.Stage() == state.StageLeaseExpiring
 }
 
-// LeaseOverdue reports whether the primary's last lease renewal reached this node more than half the lease's lifetime
-// (TTL) ago.
-func (r *Reconciler) LeaseOverdue() bool {
-	lease := r.record().CurrentLease()
-	liveness, _ := r.opts.LeaseVoter.Liveness()
-	return lease != nil && liveness.SinceRenewal > lease.TTL()/2
-}
-
 // FailOver replaces a failed primary. It works in rounds: each asks all nodes for their state, evaluates the safety
 // checks, and takes the next step. It ends when the primary record names a new primary or a check fails. An empty
 // req.By means an automatic failover.

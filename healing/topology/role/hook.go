@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
 )
 
@@ -114,6 +115,18 @@ func (h *Hook) changes() chan struct{} {
 	return h.changed
 }
 
+// Observe is the [pass.Observer] that calls Notify.
+func (h *Hook) Observe(r *pass.Result) {
+	run := r.Serving.Observation.Run()
+	h.Notify(HookInput{
+		Node:            r.View.Self,
+		Record:          r.View.Primary,
+		WritablePrimary: r.Serving.WhyNotPrimary() == "" && run.Known(),
+		Fenced:          r.Fenced && !r.Local.Writable(),
+		Run:             run,
+	})
+}
+
 // Notify tells the hook the result of the latest probe of mysqld. It derives this node's role from that, and wakes Run
 // to run the hook if the role has changed. It does not block.
 func (h *Hook) Notify(in HookInput) {
@@ -143,10 +156,10 @@ func (h *Hook) Notify(in HookInput) {
 
 // Conditions returns the result of the last run of the operator's hook script, for this node's status. A success is
 // reported only for the duration hookReportTime.
-func (h *Hook) Conditions() []state.Condition {
+func (h *Hook) Conditions(s *pass.Snapshot) []state.Condition {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.lastResult.ID == "" || h.lastResult.ID == state.OnRoleRan && time.Since(h.lastResult.At.Time) > hookReportTime {
+	if h.lastResult.ID == "" || h.lastResult.ID == state.OnRoleRan && s.Now.Sub(h.lastResult.At.Time) > hookReportTime {
 		return nil
 	}
 	return []state.Condition{h.lastResult}

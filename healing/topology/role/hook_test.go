@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
 )
 
@@ -62,7 +63,7 @@ func TestHookRunsOncePerRoleChange(t *testing.T) {
 				time.Sleep(time.Second)
 			}
 			synctest.Wait()
-			if reported := (state.State{Conditions: hook.Conditions()}); !slices.Equal(roles, c.roles) || reported.Has(c.reported) != (c.reported != "") {
+			if reported := (state.State{Conditions: hook.Conditions(&pass.Snapshot{Now: time.Now()})}); !slices.Equal(roles, c.roles) || reported.Has(c.reported) != (c.reported != "") {
 				t.Errorf("%d: the hook ran for %v, and reports %+v", i, roles, reported.Conditions)
 			}
 		}

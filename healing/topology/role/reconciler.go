@@ -10,6 +10,7 @@ import (
 	"resilver/config/quote"
 	"resilver/healing/topology/semisync"
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
@@ -81,13 +82,17 @@ func (r *Reconciler) WritableRestoredFor() state.Run {
 	return state.Run{RunID: saved.WritableRestoredRun, ServerStart: saved.WritableRestoredFor}
 }
 
-// Notify passes the result of a probe of mysqld to Run and to the semi-sync controller. It does not block: the
-// observation is dropped if an earlier one is still queued. It also notes a primary's GTIDs, and whether a planned stop
-// of mysqld has ended. It is not called during a rebuild.
-func (r *Reconciler) Notify(obs state.Observation) {
+// Notify is the [pass.Observer] that hands a probe of mysqld to Run and to the semi-sync controller, unless a rebuild is
+// changing the server. The probe is dropped if an earlier one is still queued. Notify also notes a primary's GTIDs, and
+// whether a planned stop of mysqld has ended.
+func (r *Reconciler) Notify(result *pass.Result) {
+	if result.Rebuild.ChangesServer() {
+		return
+	}
+	obs := result.Local
 	r.semiSync.Notify(obs)
 	r.plannedStop.endIfOver(&obs)
-	if record := r.record(); record != nil && record.Node == r.opts.Node && obs.Reachable {
+	if record := result.View.Primary; record != nil && record.Node == r.opts.Node && obs.Reachable {
 		r.history.add(record.ServerUUID, &model.LastSeen{Executed: obs.Executed}, obs.At)
 	}
 
@@ -111,11 +116,11 @@ func (r *Reconciler) markBusy() (done func()) {
 	})
 }
 
-// Conditions returns this node's role-related conditions, for its status.
-func (r *Reconciler) Conditions() (out []state.Condition) {
+// Conditions is the [pass.Check] for this node's role.
+func (r *Reconciler) Conditions(s *pass.Snapshot) (out []state.Condition) {
 	all := []*state.Condition{
 		r.waitingFor.Load(),
-		r.restoreCondition(),
+		r.restoreCondition(s.View.Primary),
 		r.noLeaseReason.Load(),
 		r.failoverCondition.Load(),
 		r.stepDownBlocked.Load(),

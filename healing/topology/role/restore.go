@@ -22,8 +22,7 @@ func (r *Reconciler) nextRestoreTask(record *state.PrimaryRecord, obs *state.Obs
 
 // restoreCondition returns [state.Restoring] while a restore has stopped the cluster, and otherwise nil. It explains why
 // the primary is read-only and the replicas are stopped.
-func (r *Reconciler) restoreCondition() *state.Condition {
-	record := r.record()
+func (r *Reconciler) restoreCondition(record *state.PrimaryRecord) *state.Condition {
 	if record.Restoring() == nil || r.waitingFor.Load() != nil {
 		return nil
 	}

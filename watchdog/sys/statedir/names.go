@@ -29,6 +29,8 @@ var (
 		consequence: "errant GTIDs that change no data will be checked again"})
 	ErrantFile = register(Name{file: "own.json",
 		consequence: "errant transactions cannot be checked"})
+	ErrantFindingFile = register(Name{file: "errant.json", wait: SyncTimeout, removeIfEmpty: true,
+		consequence: "after a restart the sidecar does not show errant transactions until its next check"})
 	ExternalSourceFile = register(Name{file: "external-source.json", removeIfEmpty: true,
 		consequence: "if mysqld has an external source, check that it runs only on the primary"})
 	HealGateFile = register(Name{file: "heals.json", wait: SyncTimeout,
@@ -47,6 +49,8 @@ var (
 		consequence: "a revoked cluster secret may be accepted again after a restart"})
 	RoleFile = register(Name{file: "role.json", wait: SyncTimeout,
 		consequence: "a primary that was set read-only manually may become writable after its next restart"})
+	SchemaFile = register(Name{file: "schema.json", wait: SyncTimeout, removeIfEmpty: true,
+		consequence: "after a restart the sidecar does not show schema differences until its next check"})
 	SessionsFile = register(Name{file: "sessions-ended.json",
 		consequence: "replicas may have to log in again"})
 	SourceFile = register(Name{file: "source.json", wait: ShortTimeout,

@@ -1,10 +1,11 @@
-package sidecar
+package losscount
 
 import (
 	"context"
 	"slices"
 	"time"
 
+	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
 )
@@ -23,18 +24,18 @@ type correction struct {
 	Missing    state.Missing `json:"missing"`
 }
 
-// describes reports whether the correction c belongs to the failover in change. A correction is a locally saved count
+// describes reports whether the correction entry belongs to the failover in change. A correction is a locally saved count
 // of the transactions that a failover has lost.
-func (c correction) describes(change state.RoleChange) bool {
-	return change.StartEpoch == c.StartEpoch && change.Failover.LastAliveAt.Equal(c.FailedAt.Time)
+func (entry correction) describes(change state.RoleChange) bool {
+	return change.StartEpoch == entry.StartEpoch && change.Failover.LastAliveAt.Equal(entry.FailedAt.Time)
 }
 
 // saveCorrection saves a failover's count of lost transactions in the state directory, unless one is saved for that
 // failover already. Callers use it if the count says that acknowledged writes may be among those transactions. A Raft
 // leader of an older release does not store that warning, so resendCorrections may have to send the count again.
-func (s *Sidecar) saveCorrection(change state.RoleChange, missing state.Missing) {
-	statedir.Open[[]correction](s.files, statedir.CorrectionsFile).Update(func(saved *[]correction) {
-		if !slices.ContainsFunc(*saved, func(c correction) bool { return c.describes(change) }) {
+func (c *Counter) saveCorrection(change state.RoleChange, missing state.Missing) {
+	statedir.Open[[]correction](c.Files, statedir.CorrectionsFile).Update(func(saved *[]correction) {
+		if !slices.ContainsFunc(*saved, func(entry correction) bool { return entry.describes(change) }) {
 			*saved = append(*saved, correction{StartEpoch: change.StartEpoch, FailedAt: change.Failover.LastAliveAt, Missing: missing})
 		}
 	})
@@ -43,16 +44,16 @@ func (s *Sidecar) saveCorrection(change state.RoleChange, missing state.Missing)
 // correctedFailovers returns the failovers for which this node has saved a correction that Raft lacks. A correction is
 // a count of lost transactions, with a warning that acknowledged writes may be among them. The parameter recorded holds
 // the failovers as Raft has them. The results are copies, in which the correction replaces Raft's count.
-func (s *Sidecar) correctedFailovers(recorded []state.RoleChange) []state.RoleChange {
+func (c *Counter) correctedFailovers(recorded []state.RoleChange) []state.RoleChange {
 	var corrected []state.RoleChange
-	for _, c := range statedir.Open[[]correction](s.files, statedir.CorrectionsFile).Get() {
-		i := slices.IndexFunc(recorded, c.describes)
-		if i < 0 || !c.Missing.Supersedes(recorded[i].Failover.Missing) {
+	for _, entry := range statedir.Open[[]correction](c.Files, statedir.CorrectionsFile).Get() {
+		i := slices.IndexFunc(recorded, entry.describes)
+		if i < 0 || !entry.Missing.Supersedes(recorded[i].Failover.Missing) {
 			continue
 		}
 
 		change, failover := recorded[i], *recorded[i].Failover
-		failover.Missing = c.Missing
+		failover.Missing = entry.Missing
 		failover.Missing.RevisedAt = state.StampOf(time.Now())
 		change.Failover = &failover
 		corrected = append(corrected, change)
@@ -63,12 +64,11 @@ func (s *Sidecar) correctedFailovers(recorded []state.RoleChange) []state.RoleCh
 // resendCorrections sends locally saved corrections to the Raft leader again, if Raft lacks them. A correction is a
 // count of a failover's lost transactions, with a warning that acknowledged writes may be among them. Resending is
 // needed because a leader of an older release stores the count without the warning.
-func (s *Sidecar) resendCorrections(ctx context.Context) {
-	cluster := s.raft.State()
-	for _, change := range s.correctedFailovers(cluster.Failovers) {
+func (c *Counter) resendCorrections(ctx context.Context, cluster *model.ConsensusState) {
+	for _, change := range c.correctedFailovers(cluster.Failovers) {
 		missing := change.Failover.Missing
-		if err := s.raft.RecordDataLoss(ctx, change, missing); err != nil {
-			s.opts.Logger.Warn("cannot record that a failover may have lost acknowledged writes; upgrade resilver on the Raft leader if it is older",
+		if err := c.Raft.RecordDataLoss(ctx, change, missing); err != nil {
+			c.Logger.Warn("cannot record that a failover may have lost acknowledged writes; upgrade resilver on the Raft leader if it is older",
 				"leader", cluster.Leader, "transactions", missing.Transactions, "error", err)
 		}
 	}

@@ -1,4 +1,4 @@
-package sidecar
+package losscount
 
 import (
 	"log/slog"
@@ -11,8 +11,8 @@ import (
 
 func TestCorrectionIsResentUntilTheClusterHasIt(t *testing.T) {
 	dir := t.TempDir()
-	start := func() *Sidecar {
-		return &Sidecar{member: member{files: &statedir.Dir{Path: dir, Logger: slog.New(slog.DiscardHandler)}}}
+	start := func() *Counter {
+		return &Counter{Files: &statedir.Dir{Path: dir, Logger: slog.New(slog.DiscardHandler)}}
 	}
 	failedAt := time.Now()
 	failover := func(epoch uint64, at time.Time, missing state.Missing) state.RoleChange {
