@@ -446,8 +446,28 @@ func TestStatusCountsTheLongerLeaseAfterTheDelayIsLowered(t *testing.T) {
 		c.Sleep(8 * time.Second)
 
 		promised := time.Duration(min(*db1.Status().FailoverSeconds, *db2.Status().FailoverSeconds)) * time.Second
-		db1.PowerCycle(time.Minute)
+		db1.PowerCycle(90 * time.Second)
 		next := c.expectReplacement(db1, promised-3*time.Second, promised+3*time.Second)
-		c.Expect(promised < time.Minute && *next.Status().FailoverSeconds == 10, "the lower delay has not taken effect")
+		c.Sleep(time.Minute)
+		c.Expect(*next.Status().FailoverSeconds == 10, "the lower delay has not taken effect")
+	})
+}
+
+// A restarted voter assumes a promise of the recorded length, so the record must cover the lease that the primary has.
+func TestLoweredDelayDoesNotShortenALeaseThatStillRuns(t *testing.T) {
+	scenario(t, failoverSetup(mysqlsim.MySQL, Asynchronous), func(c *Cluster) {
+		db1, db2, db3 := c.firstThree()
+		db1.MustRun("config", "set", "policy.failover_after=2m")
+		c.Sleep(30 * time.Second)
+		db1.MustRun("config", "set", "policy.failover_after=10s")
+		c.Sleep(5 * time.Second)
+
+		db2.KillSidecar(time.Second)
+		db3.KillSidecar(time.Second)
+		c.Sleep(10 * time.Second)
+
+		db1.Isolate(3 * time.Minute)
+		c.AwaitNewPrimary(db1, 150*time.Second)
+		c.AwaitHealthy()
 	})
 }

@@ -32,7 +32,8 @@
 // A failover first sets the record to [state.StageLeaseExpiring]. A voter that sees this refuses further renewals.
 // The failover then waits until a quorum of voters have seen it and have no promise left. Any two quorums share a
 // member, so the last lease has expired by then, and the primary cannot get another. A restarted voter has forgotten
-// its promises, and therefore assumes that it made one at startup.
+// its promises, and therefore assumes that it made one at startup, for the recorded TTL. Package role keeps that at
+// least as long as the holder's.
 //
 // The failover need not wait if the old primary's own sidecar confirms that mysqld is read-only or down.
 //

@@ -306,6 +306,13 @@ func (h *LeaseHolder) drained(lease *LeaseConfig) bool {
 // remaining returns the time until the lease expires.
 func (h *LeaseHolder) remaining() time.Duration { return h.combinedState().ExpiresAt - h.opts.Clock() }
 
+// MayOutlast reports whether the lease has more than ttl left, or may be renewed for longer than that.
+func (h *LeaseHolder) MayOutlast(ttl time.Duration) bool {
+	h.readOther()
+	lease := h.ActiveLease()
+	return lease != nil && (h.remaining() > ttl || lease.TTL > ttl && h.MayBeWritable())
+}
+
 // WritableFor returns the time left on the primary lease, during which no other node can become the primary. remaining
 // is 0 if the server is fenced, read-only or down. armed is false if no lease is being enforced.
 func (h *LeaseHolder) WritableFor() (remaining time.Duration, armed bool) {

@@ -84,6 +84,13 @@ func (r *Reconciler) reconcileLease(ctx context.Context, obs *state.Observation)
 		r.noLeaseReason.Store(&blocker)
 	}
 
+	// The recorded TTL must cover the lease that the holder has, because a restarted voter assumes a promise of that
+	// length. So a shorter one is recorded once the longer lease has run out, and armLease uses a longer one only once it
+	// is recorded.
+	if want != nil && record.Lease != nil && want.TTL() < record.Lease.TTL() && r.opts.LeaseHolder.MayOutlast(want.TTL()) {
+		want.FailoverAfter = record.Lease.FailoverAfter
+	}
+
 	switch {
 	case !reflect.DeepEqual(want, record.Lease), want == nil && armed:
 		return r.recordLease(ctx, record, want)
@@ -225,17 +232,9 @@ func (r *Reconciler) withCurrentSettings(
 	return &lease, state.Condition{}
 }
 
-// allOfThisRelease reports whether all live sidecars run this release of resilver. It compares a checksum, sent by
-// gossip, of the status conditions that each sidecar knows. Callers check this before they set a newer field of the
-// primary record. An older Raft leader would drop the field, and the primary would propose it endlessly.
-func (r *Reconciler) allOfThisRelease() bool {
-	for _, n := range r.opts.View().Members() {
-		if n.Alive && !n.SameConditionTable() {
-			return false
-		}
-	}
-	return true
-}
+// allOfThisRelease is checked before a newer field of the primary record is set. An older Raft leader would drop the
+// field, and the primary would propose it endlessly.
+func (r *Reconciler) allOfThisRelease() bool { return r.opts.View().AllOfThisRelease() }
 
 // stepMembership changes a member list by one step towards a target list: it removes or adds one member, and returns
 // the result. Changing one member at a time makes any old quorum overlap any new one.
@@ -279,6 +278,9 @@ func (r *Reconciler) armLease(
 	view := r.opts.View()
 	addresses := r.opts.Addresses()
 	config := fence.LeaseConfig{Node: r.opts.Node, Epoch: record.Epoch, TTL: lease.TTL(), Process: r.precheck.process}
+	if record.Lease != nil {
+		config.TTL = min(config.TTL, record.Lease.TTL())
+	}
 	for _, name := range lease.Members {
 		node := view.Nodes[name]
 		known := active.Member(name)
