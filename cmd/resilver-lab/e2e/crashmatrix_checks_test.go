@@ -140,7 +140,7 @@ func (m *crashLab) leftoverProcesses() (left []string, err error) {
 // The state directory keeps the files that belong to no rebuild, and the space reserved for the next journal.
 var (
 	keptInArea  = []string{"old", "template-*", "rehearse"}
-	keptInState = []string{"raft", "lock", "last.json", "witness.json", "confirmed.json", "corrections.json", "role.json", "restart.json", "fence.lease", "proven.json", "scan.json", "cures.json", "events.json", "events.log", "events.log.1", "supervise.sock", "supervise.sock.lock", "journal.reserve",
+	keptInState = []string{"raft", "lock", "last.json", "witness.json", "schema.json", "errant.json", "confirmed.json", "corrections.json", "role.json", "restart.json", "fence.lease", "proven.json", "scan.json", "cures.json", "events.json", "events.log", "events.log.1", "supervise.sock", "supervise.sock.lock", "journal.reserve",
 		"crash.json", "source-account.secret", "dataless.json"}
 )
 
