@@ -29,7 +29,7 @@ func TestPackagesRefuseOutdatedPeers(t *testing.T) {
 			{"name": "db3", "alive": alive, "release": db3},
 		}}
 	}
-	status := object{"node": "db1", "nodes": []object{
+	status := object{"node": "db1", "pauses": []object{{"reason": "racks"}}, "nodes": []object{
 		{"name": "db1", "reason": nil}, {"name": "db2", "reason": "no-report"}, {"name": "db3", "reason": "row-missing"},
 	}}
 

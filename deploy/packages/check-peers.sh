@@ -35,7 +35,7 @@ outdated() {
 			case ${value#v} in 0.[0-5].*) ;; [0-9]*.[0-9]*.*) old='' ;; esac
 			;;
 		*':    }'*)
-			[ -z "$runs" ] || [ -z "$old" ] || [ "$name" = "$self" ] || printf '%s ' "$name"
+			if [ -n "$name" ] && [ "$name" != "$self" ] && [ -n "$runs" ] && [ -n "$old" ]; then printf '%s ' "$name"; fi
 			name='' runs='' old=yes
 			;;
 		esac
