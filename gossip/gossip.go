@@ -34,6 +34,9 @@ type Options struct {
 	Advertise string // the address at which other nodes reach this one; derived from Bind if empty
 	Port      int    // the TCP and UDP port; 0 selects a free one
 
+	// Directory is filled by this Gossip. It may be nil if nobody else reads it.
+	Directory *Directory
+
 	// Keys encrypt gossip (see [ParseKeys]). The first one is used for sending, and all are accepted. Without keys,
 	// gossip is sent in plain text.
 	Keys [][]byte
@@ -74,33 +77,20 @@ func (o *Options) validate() error {
 	return errors.Join(errs...)
 }
 
-// Member is a sidecar that this node has seen, whether it is still alive or not.
-type Member struct {
-	Name          string
-	GossipAddress string // host:port
-	PeerAddress   string // host:port of its TLS port
-	RaftID        string
-	Version       string
-	Protocol      int // see [state.CurrentProtocol]
-	Arbiter       bool
-	Alive         bool
-	Since         time.Time // when Alive last changed
-}
-
 // Gossip tracks the members of the cluster and exchanges health reports with them.
 type Gossip struct {
-	opts    Options
-	log     *slog.Logger
-	meta    []byte // this node's encoded memberMeta
-	reports *reportStore
-	queue   *memberlist.TransmitLimitedQueue
-	metrics metrics
+	opts      Options
+	log       *slog.Logger
+	meta      []byte // this node's encoded memberMeta
+	directory *Directory
+	reports   *reportStore // the directory's
+	queue     *memberlist.TransmitLimitedQueue
+	metrics   metrics
 	// keyAgreedAt holds, for each rotated key, when the cluster agreed on it according to the local clock. It needs no
 	// lock, because only Start and later keyRotationLoop use it.
 	keyAgreedAt map[string]time.Time
 
 	mu               sync.Mutex
-	members          map[string]Member
 	seedAddresses    map[string][]string // the addresses that each entry of Join last resolved to
 	lastNameConflict time.Time
 
@@ -120,6 +110,9 @@ var _ model.Cluster = (*Gossip)(nil)
 func New(opts Options) (*Gossip, error) {
 	if err := opts.validate(); err != nil {
 		return nil, fmt.Errorf("gossip: %w", err)
+	}
+	if opts.Directory == nil {
+		opts.Directory = NewDirectory(opts.Name, opts.Cluster)
 	}
 	if opts.Removed == nil {
 		opts.Removed = func() []model.Removal { return nil }
@@ -143,13 +136,13 @@ func New(opts Options) (*Gossip, error) {
 		opts:          opts,
 		log:           opts.Logger,
 		meta:          meta,
-		members:       map[string]Member{},
+		directory:     opts.Directory,
 		seedAddresses: map[string][]string{},
 		keyAgreedAt:   map[string]time.Time{},
-		reports:       newReportStore(opts.Name, maxPacketSize-packetOverhead-len(opts.Cluster)),
+		reports:       opts.Directory.reports,
 	}
 	g.queue = &memberlist.TransmitLimitedQueue{
-		NumNodes:       func() int { return max(1, g.aliveCount()) },
+		NumNodes:       func() int { return max(1, g.directory.aliveCount()) },
 		RetransmitMult: 4,
 	}
 
@@ -161,17 +154,7 @@ func New(opts Options) (*Gossip, error) {
 }
 
 // Members returns all sidecars seen so far, including dead ones and this one, sorted by name.
-func (g *Gossip) Members() []Member {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-
-	members := make([]Member, 0, len(g.members))
-	for _, member := range g.members {
-		members = append(members, member)
-	}
-	slices.SortFunc(members, func(a, b Member) int { return cmp.Compare(a.Name, b.Name) })
-	return members
-}
+func (g *Gossip) Members() []Member { return g.directory.Members() }
 
 // View returns the members and their latest reports, without removed nodes. This node is always included, even if it
 // was removed. Arbiters (nodes without mysqld) are listed separately. A former primary is shown as read-only if its
@@ -287,30 +270,7 @@ func (g *Gossip) updateMember(node *memberlist.Node, alive bool) {
 		Since:         time.Now(),
 	}
 
-	g.mu.Lock()
-	previous, known := g.members[node.Name]
-	livenessChanged := !known || previous.Alive != alive
-	if !livenessChanged {
-		member.Since = previous.Since
-	}
-	g.members[node.Name] = member
-	g.mu.Unlock()
-
-	if livenessChanged {
+	if livenessChanged := g.directory.update(member); livenessChanged {
 		g.log.Info("member changed", "name", member.Name, "address", member.GossipAddress, "alive", alive)
 	}
-}
-
-// aliveCount returns the number of live members, including this one.
-func (g *Gossip) aliveCount() int {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-
-	count := 0
-	for _, member := range g.members {
-		if member.Alive {
-			count++
-		}
-	}
-	return count
 }

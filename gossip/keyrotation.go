@@ -65,7 +65,7 @@ func (g *Gossip) localKeyChanges(now time.Time) []KeyChange {
 		key := string(change.Key)
 		if _, seen := g.keyAgreedAt[key]; !seen {
 			age := max(0, now.Sub(change.AgreedAt))
-			if g.aliveCount() > 1 {
+			if g.directory.aliveCount() > 1 {
 				// Other members are reachable with the previous key, so they still use it. Do not drop it yet.
 				age = min(age, useNewKeyAfter)
 			}

@@ -88,7 +88,7 @@ func TestKeyRotationToleratesClockSkew(t *testing.T) {
 		alone       bool
 		first, last int // how many keys are accepted at first, and after useNewKeyAfter
 	}{{time.Hour, false, 2, 2}, {-time.Hour, false, 2, 1}, {-time.Hour, true, 1, 1}} {
-		g := &Gossip{keyAgreedAt: map[string]time.Time{}, members: map[string]Member{"db1": {Alive: true}, "db2": {Alive: !c.alone}}}
+		g := &Gossip{keyAgreedAt: map[string]time.Time{}, directory: &Directory{members: map[string]Member{"db1": {Alive: true}, "db2": {Alive: !c.alone}}}}
 		g.opts.KeyChanges = func() []KeyChange { return []KeyChange{{nextKey, now.Add(c.from)}} }
 		first := acceptedKeys([][]byte{testKey}, g.localKeyChanges(now), now)
 		later := now.Add(useNewKeyAfter)
@@ -102,7 +102,7 @@ func TestKeyRotationToleratesClockSkew(t *testing.T) {
 // cluster.join lists the removed node by a host name that no longer resolves.
 func TestRemovedNodeIsNotExpectedOnceItsHostNameIsGone(t *testing.T) {
 	const seed, address = "db4.example:7373", "10.0.0.4:7373"
-	g := &Gossip{seedAddresses: map[string][]string{seed: {address}}}
+	g := &Gossip{directory: &Directory{}, seedAddresses: map[string][]string{seed: {address}}}
 	g.opts.Join = []string{seed}
 	gone := []model.Removal{{Node: "db4", Address: g.SeedForAddress(address)}}
 	g.opts.Removed = func() []model.Removal { return gone }

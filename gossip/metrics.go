@@ -40,7 +40,7 @@ func newMetrics(registerer prometheus.Registerer, g *Gossip) (metrics, error) {
 	members := prometheus.NewGaugeFunc(prometheus.GaugeOpts{
 		Name: "resilver_gossip_members",
 		Help: "Number of live sidecars, including this one.",
-	}, func() float64 { return float64(g.aliveCount()) })
+	}, func() float64 { return float64(g.directory.aliveCount()) })
 
 	var errs []error
 	for _, collector := range []prometheus.Collector{m.reports, m.conflicts, m.rejoins, members} {

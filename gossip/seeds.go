@@ -76,7 +76,7 @@ func (g *Gossip) rejoinLoop(ctx context.Context, list *memberlist.Memberlist) {
 		g.joinSeeds(ctx, list)
 
 		wait := rejoinInterval
-		isAlone := len(g.opts.Join) > 0 && g.aliveCount() < 2
+		isAlone := len(g.opts.Join) > 0 && g.directory.aliveCount() < 2
 		if isAlone {
 			wait = backoff
 			backoff = min(2*backoff, maxJoinBackoff)
@@ -163,10 +163,9 @@ func (g *Gossip) rememberSeed(seed string, addresses []string) (isLive bool) {
 	return g.hasMemberAt(addresses, func(m Member) bool { return m.Alive })
 }
 
-// hasMemberAt reports whether the function matches returns true for a member that has one of the gossip addresses. The
-// caller holds g.mu.
+// hasMemberAt reports whether the function matches returns true for a member that has one of the gossip addresses.
 func (g *Gossip) hasMemberAt(addresses []string, matches func(Member) bool) bool {
-	for _, member := range g.members {
+	for _, member := range g.Members() {
 		if slices.Contains(addresses, member.GossipAddress) && matches(member) {
 			return true
 		}

@@ -18,6 +18,8 @@ import (
 
 // Healer runs the rebuilds of this node, one at a time.
 type Healer struct {
+	*Current
+
 	logins  preflight.LoginLimiter
 	opts    rebuild.Options
 	checker *preflight.Checker
@@ -27,21 +29,21 @@ type Healer struct {
 	pendingMu sync.Mutex
 
 	mu               sync.Mutex
-	running          *rebuild.Rebuild
 	last             model.Record
 	pendingID        string        // the rebuild whose clone is waiting to be swapped in, from copy.json
 	replicatingSince time.Time     // when replication recovered without that clone; zero if it has not
 	healthy          healthyPeriod // for PruneNewest
 	retry            *pendingRetry // nil unless the last manual clone was interrupted
 
-	jobEnded chan struct{} // wakes Housekeep
-	jobs     sync.WaitGroup
-	lifetime context.Context // cancelled by stop when the sidecar shuts down
-	stop     context.CancelCauseFunc
+	retryScheduled chan struct{} // wakes RunRetries
+	jobEnded       chan struct{} // wakes Housekeep
+	jobs           sync.WaitGroup
+	lifetime       context.Context // cancelled by stop when the sidecar shuts down
+	stop           context.CancelCauseFunc
 }
 
-// New validates the options and returns an idle Healer.
-func New(opts rebuild.Options) (*Healer, error) {
+// New validates the options and returns an idle Healer, which keeps current up to date.
+func New(opts rebuild.Options, current *Current) (*Healer, error) {
 	if err := validateOptions(&opts); err != nil {
 		return nil, err
 	}
@@ -63,9 +65,11 @@ func New(opts rebuild.Options) (*Healer, error) {
 	}
 
 	h := &Healer{
-		opts:     opts,
-		checker:  &preflight.Checker{Options: opts.Options},
-		jobEnded: make(chan struct{}, 1),
+		Current:        current,
+		retryScheduled: make(chan struct{}, 1),
+		opts:           opts,
+		checker:        &preflight.Checker{Options: opts.Options},
+		jobEnded:       make(chan struct{}, 1),
 	}
 	if opts.Healthy != nil {
 		h.checker.NewestExpires = h.newestExpires
@@ -84,8 +88,8 @@ func validateOptions(opts *rebuild.Options) error {
 		return errors.New("healer: a required dependency is missing")
 	case len(opts.Methods) == 0:
 		return errors.New("healer: no clone method is configured")
-	case opts.StallTimeout <= 0, opts.LeaseTTL <= 0, opts.Checksums == nil, opts.Evaluate == nil:
-		return errors.New("healer: StallTimeout, LeaseTTL, Checksums and Evaluate are required")
+	case opts.StallTimeout <= 0, opts.LeaseTTL <= 0, opts.Checksums == nil:
+		return errors.New("healer: StallTimeout, LeaseTTL and Checksums are required")
 	case opts.Policy == nil, opts.MinFree == nil, opts.KeepFree == nil, opts.Logger == nil:
 		return errors.New("healer: Policy, MinFree, KeepFree and Logger are needed")
 	}
@@ -181,8 +185,8 @@ func (h *Healer) claim(r *rebuild.Rebuild) error {
 	if h.lifetime.Err() != nil {
 		return rebuild.ErrStopping
 	}
-	if h.running != nil {
-		reason := fmt.Sprintf("rebuild %s of %s is in progress", h.running.CurrentRecord().ID, h.opts.Node)
+	if h.running.Load() != nil {
+		reason := fmt.Sprintf("rebuild %s of %s is in progress", h.running.Load().CurrentRecord().ID, h.opts.Node)
 		return &model.Refusal{Guard: "lease", Reason: reason}
 	}
 	if h.pendingID != "" && h.pendingID != r.ID() {
@@ -192,7 +196,7 @@ func (h *Healer) claim(r *rebuild.Rebuild) error {
 	}
 
 	r.BindContext(h.lifetime)
-	h.running = r
+	h.running.Store(r)
 	return nil
 }
 
@@ -231,8 +235,8 @@ func (h *Healer) unclaim(r *rebuild.Rebuild) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	if h.running == r {
-		h.running = nil
+	if h.running.Load() == r {
+		h.running.Store(nil)
 	}
 	if record := r.CurrentRecord(); record.Kind().ChangesServer() {
 		h.healthy = healthyPeriod{} // PruneNewest must wait for another full day of good health
@@ -285,7 +289,7 @@ func (h *Healer) Cancel(operator string) (string, error) {
 // It returns the rebuild's id, or "" if there is neither.
 func (h *Healer) cancelRebuild(operator string) (string, error) {
 	h.mu.Lock()
-	running := h.running
+	running := h.running.Load()
 	pendingID := h.pendingID
 	h.mu.Unlock()
 
@@ -298,31 +302,6 @@ func (h *Healer) cancelRebuild(operator string) (string, error) {
 
 	_, err := h.startPending(pendingID, func(r *rebuild.Rebuild) error { return r.Abandon(nil, operator) })
 	return pendingID, err
-}
-
-// Progress returns the progress of the running rebuild, or nil if none is running.
-func (h *Healer) Progress() *state.Progress {
-	r := h.runningRebuild()
-	if r == nil {
-		return nil
-	}
-	return r.Progress()
-}
-
-// Running returns the history record of the running rebuild so far, or nil if none is running.
-func (h *Healer) Running() *model.Record {
-	r := h.runningRebuild()
-	if r == nil {
-		return nil
-	}
-	record := r.CurrentRecord()
-	return &record
-}
-
-func (h *Healer) runningRebuild() *rebuild.Rebuild {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.running
 }
 
 // Last returns the record of the last rebuild that this sidecar process ran.
@@ -338,7 +317,7 @@ func (h *Healer) StopIfIdle() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	if h.running != nil {
+	if h.running.Load() != nil {
 		return false
 	}
 	h.stop(rebuild.ErrStopping)

@@ -25,7 +25,7 @@ import (
 // TestBeginIsRefusedWhileAnotherRebuildExists checks that the refusal names a running rebuild, and refers to the
 // journal only for one that an earlier process left. A refused rebuild does not count as running.
 func TestBeginIsRefusedWhileAnotherRebuildExists(t *testing.T) {
-	h := &Healer{opts: rebuild.Options{Options: preflight.Options{Node: "db2", Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}}, lifetime: context.Background()}
+	h := &Healer{Current: &Current{}, opts: rebuild.Options{Options: preflight.Options{Node: "db2", Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}}, lifetime: context.Background()}
 	j := journal.Journal{Step: state.StepStage, CopyInfo: journal.CopyInfo{Record: model.Record{ID: "r1", Node: "db2"}}}
 	if err := j.Save(h.opts.StateDir, time.Now()); err != nil {
 		t.Fatal(err)
@@ -39,13 +39,14 @@ func TestBeginIsRefusedWhileAnotherRebuildExists(t *testing.T) {
 		}
 	}
 	refused("see its journal")
-	if h.running != nil {
+	if h.running.Load() != nil {
 		t.Error("a refused rebuild counts as running")
 	}
-	var err error
-	if h.running, err = rebuild.LoadInterrupted(&h.opts, nil); err != nil {
+	interrupted, err := rebuild.LoadInterrupted(&h.opts, nil)
+	if err != nil {
 		t.Fatal(err)
 	}
+	h.running.Store(interrupted)
 	refused("rebuild r1 of db2 is in progress")
 }
 
@@ -54,7 +55,7 @@ func TestBeginIsRefusedWhileAnotherRebuildExists(t *testing.T) {
 func TestBeginAndStopIfIdleExcludeEachOther(t *testing.T) {
 	o := rebuild.Options{Options: preflight.Options{Instance: mysqld.Instance{Logger: slog.New(slog.DiscardHandler)}}}
 	for range 1000 {
-		h := &Healer{jobEnded: make(chan struct{}, 1)}
+		h := &Healer{Current: &Current{}, jobEnded: make(chan struct{}, 1)}
 		h.lifetime, h.stop = context.WithCancelCause(t.Context())
 		r, err := rebuild.New(&o, nil, watchdog.RebuildPlan{})
 		if err != nil {
@@ -83,7 +84,7 @@ func (noopLeases) State() model.ConsensusState { return model.ConsensusState{} }
 
 func TestEndedRebuildIsReportedAndNoLongerInProgress(t *testing.T) {
 	var reported model.Record
-	h := &Healer{jobEnded: make(chan struct{}, 1), lifetime: t.Context(), opts: rebuild.Options{
+	h := &Healer{Current: &Current{}, jobEnded: make(chan struct{}, 1), lifetime: t.Context(), opts: rebuild.Options{
 		Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}, Leases: noopLeases{},
 		Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}, OnFinished: func(rec model.Record) { reported = rec },
 	}}
@@ -110,7 +111,7 @@ func TestCancelOfAPendingCloneAfterAWipe(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	h := &Healer{jobEnded: make(chan struct{}, 1), lifetime: t.Context(), pendingID: "r1", opts: rebuild.Options{
+	h := &Healer{Current: &Current{}, jobEnded: make(chan struct{}, 1), lifetime: t.Context(), pendingID: "r1", opts: rebuild.Options{
 		Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}}, Leases: noopLeases{},
 		Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}, OnFinished: func(model.Record) {},
 	}}

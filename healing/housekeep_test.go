@@ -33,7 +33,7 @@ func (o fixedServer) Observe(context.Context) state.Observation { return o.obs }
 // TestWritableServerClearsTheReadOnlyStartOfARebuild checks that a clone that a failed rebuild has left starts
 // read-only only until an operator makes it writable.
 func TestWritableServerClearsTheReadOnlyStartOfARebuild(t *testing.T) {
-	h := &Healer{}
+	h := &Healer{Current: &Current{}}
 	h.opts.StateDir = t.TempDir()
 	if err := errors.Join(h.opts.HoldReadOnlyStart(mysqld.ForRebuild), h.opts.HoldReadOnlyStart(mysqld.ForRole)); err != nil {
 		t.Fatal(err)

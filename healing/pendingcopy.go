@@ -22,7 +22,7 @@ func (h *Healer) PendingCopyID() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	if h.running != nil {
+	if h.running.Load() != nil {
 		return ""
 	}
 	return h.pendingID
@@ -42,7 +42,7 @@ func (h *Healer) loadPending(id string) (*rebuild.Rebuild, error) {
 		return nil, err
 	}
 
-	if r == nil && h.running == nil {
+	if r == nil && h.running.Load() == nil {
 		h.pendingID = ""
 	}
 	return nil, fmt.Errorf("the clone from rebuild %s is no longer waiting to be swapped in", id)

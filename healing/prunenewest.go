@@ -119,7 +119,7 @@ func (h *Healer) markForDeletion(area datadir.StagingArea, dir datadir.Quarantin
 	h.mu.Lock()
 	defer h.mu.Unlock()
 
-	if h.running != nil {
+	if h.running.Load() != nil {
 		return errors.New("a rebuild of this node is in progress")
 	}
 	if unfinished, err := journal.Load(h.opts.StateDir); err != nil || unfinished != nil {

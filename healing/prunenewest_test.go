@@ -79,7 +79,7 @@ func (node *healedNode) startSidecar(stateDir string) {
 	}
 
 	instance := mysqld.Instance{StateDir: stateDir, Server: node.server, Logger: slog.New(slog.DiscardHandler)}
-	node.healer = &Healer{jobEnded: make(chan struct{}, 1), opts: rebuild.Options{
+	node.healer = &Healer{Current: &Current{}, jobEnded: make(chan struct{}, 1), opts: rebuild.Options{
 		Options:   preflight.Options{Instance: instance},
 		Retention: time.Hour,
 		KeepFree:  func(int64) int64 { return 1 << 62 },
@@ -158,7 +158,7 @@ func TestNewestOldDatadirIsRemovedOnlyAfterAHealthyDay(t *testing.T) {
 		"rebuild in progress": {"", func(node *healedNode) {
 			node.expectOldDataAfter(23*hour, true)
 			node.healer.mu.Lock()
-			node.healer.running = &rebuild.Rebuild{}
+			node.healer.running.Store(&rebuild.Rebuild{})
 			node.healer.mu.Unlock()
 			node.expectOldDataAfter(10*hour, true)
 		}},
@@ -210,7 +210,7 @@ func TestNewestOldDatadirIsRemovedOnlyAfterAHealthyDay(t *testing.T) {
 
 // TestNewestOldDatadirIsKeptByDefault checks that PruneNewest returns at once if no retention is configured.
 func TestNewestOldDatadirIsKeptByDefault(t *testing.T) {
-	if err := (&Healer{}).PruneNewest(t.Context()); err != nil {
+	if err := (&Healer{Current: &Current{}}).PruneNewest(t.Context()); err != nil {
 		t.Error(err)
 	}
 }

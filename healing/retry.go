@@ -32,7 +32,8 @@ type pendingRetry struct {
 	model.Retry
 	plan  watchdog.RebuildPlan
 	count int                // retries so far, including the one that waits
-	stop  context.CancelFunc // ends the wait
+	wait  context.Context    // ends when the retry is no longer wanted
+	stop  context.CancelFunc // ends wait
 }
 
 // waiting reports whether a retry is scheduled and has not started yet. p may be nil.
@@ -50,7 +51,7 @@ func (h *Healer) Retry() *model.Retry {
 	return new(h.retry.Retry)
 }
 
-// scheduleRetryLocked starts a goroutine that repeats an interrupted rebuild once its safety checks pass. It does
+// scheduleRetryLocked lets [Healer.RunRetries] repeat an interrupted rebuild once its safety checks pass. It does
 // nothing if no operator requested the rebuild, or if it has been retried maxRetries times. Nor does it repeat a
 // --wipe-first rebuild that has not deleted the data yet. The caller must hold h.mu.
 func (h *Healer) scheduleRetryLocked(plan watchdog.RebuildPlan, interrupted model.Record) {
@@ -71,21 +72,46 @@ func (h *Healer) scheduleRetryLocked(plan watchdog.RebuildPlan, interrupted mode
 	next.LatestID = interrupted.ID
 	next.WaitingFor = interrupted.Error
 
-	ctx, stop := context.WithTimeout(h.lifetime, retryWindow)
-	next.stop = stop
+	next.wait, next.stop = context.WithTimeout(h.lifetime, retryWindow)
 	h.retry = next
-	h.jobs.Go(func() {
-		defer stop()
-		h.retryWhenAllowed(ctx, next)
-	})
+	select {
+	case h.retryScheduled <- struct{}{}:
+	default:
+	}
+}
+
+// Evaluate decides on a request with all safety checks; see [watchdog.Loop.Evaluate].
+type Evaluate func(context.Context, policy.RebuildRequest) (model.Decision, watchdog.RebuildPlan)
+
+// RunRetries repeats the interrupted clones that an operator has requested, until ctx ends.
+func (h *Healer) RunRetries(ctx context.Context, evaluate Evaluate) error {
+	for {
+		select {
+		case <-ctx.Done():
+			return nil
+		case <-h.retryScheduled:
+		}
+
+		h.mu.Lock()
+		pending := h.retry
+		h.mu.Unlock()
+		if pending == nil {
+			continue
+		}
+
+		detach := context.AfterFunc(ctx, pending.stop)
+		h.retryWhenAllowed(pending.wait, pending, evaluate)
+		detach()
+		pending.stop()
+	}
 }
 
 // retryWhenAllowed tries, at growing intervals, to start the interrupted rebuild again. It returns when a rebuild has
 // started, and gives up if ctx ends or this node becomes the primary.
-func (h *Healer) retryWhenAllowed(ctx context.Context, pending *pendingRetry) {
+func (h *Healer) retryWhenAllowed(ctx context.Context, pending *pendingRetry, evaluate Evaluate) {
 	var err error
 	for interval := minRetryInterval; retry.Wait(ctx, interval) == nil; interval = min(2*interval, maxRetryInterval) {
-		if err = h.repeatRequest(ctx, pending.plan); err == nil {
+		if err = h.repeatRequest(ctx, pending.plan, evaluate); err == nil {
 			return
 		}
 		if errors.Is(err, errPromoted) {
@@ -109,12 +135,12 @@ func (h *Healer) retryWhenAllowed(ctx context.Context, pending *pendingRetry) {
 
 // repeatRequest starts a new rebuild for the request in the original plan, if all safety checks pass now. It returns
 // errPromoted if this node has become the primary.
-func (h *Healer) repeatRequest(ctx context.Context, original watchdog.RebuildPlan) error {
+func (h *Healer) repeatRequest(ctx context.Context, original watchdog.RebuildPlan, evaluate Evaluate) error {
 	if primary := h.opts.Leases.State().Primary; primary != nil && primary.Node == h.opts.Node {
 		return errPromoted
 	}
 
-	decision, plan := h.opts.Evaluate(ctx, original.RebuildRequest)
+	decision, plan := evaluate(ctx, original.RebuildRequest)
 	switch {
 	case !decision.WouldAct:
 		return fmt.Errorf("a safety check fails: %s", policy.FirstReason(decision.Guards))

@@ -87,14 +87,13 @@ func (n *failoverNode) startSidecar() {
 	opts := LoopOptions{Latest: pass.NewLatest(), Node: n.name, Interval: time.Second, Timeout: time.Second, Policy: Fixed(policy), Limits: Fixed(state.Limits{MaxLag: time.Minute, StableAfter: 3 * time.Second}),
 		Prober: n, Cluster: n, Leases: n, Gatherer: n, Healer: n, Remediator: n, SavedObservation: n.lastSeen, BootTime: n.bootTime, SaveObservation: func(o state.Observation, _ state.Role) { n.lastSeen = o },
 		Logger: slog.New(slog.DiscardHandler)}
-	enforcer := addRoleParts(&opts, func(_ context.Context, opened bool) error {
+	addRoleParts(&opts, func(_ context.Context, opened bool) error {
 		if n.writable = n.madeWritable && !opened; n.writable {
 			return errors.New("a statement has opened it")
 		}
 		return nil
 	})
 	n.loop, _ = NewLoop(opts)
-	enforcer.Loop = n.loop
 }
 
 func (s *failoverCluster) node(name string) *failoverNode {
@@ -130,7 +129,7 @@ func (s *failoverCluster) tick(ctx context.Context) {
 			continue
 		}
 		var attempts sync.WaitGroup
-		n.loop.runOnce(ctx, &attempts)
+		n.loop.runOnce(ctx, &attempts, nil)
 		attempts.Wait()
 		if serving := n.loop.Serving(); serving.WhyNotPrimary() == "" && !n.down && n.writable {
 			takes = append(takes, n.name)

@@ -43,9 +43,8 @@ func (f *fakeCollaborators) Observe(context.Context) state.Observation { return 
 func (f *fakeCollaborators) newLoop(p policy.Policy) *Loop {
 	p.MaxReportAge = Broken().Policy.MaxReportAge
 	opts := LoopOptions{Latest: pass.NewLatest(), Node: "db1", Policy: Fixed(p), Limits: Fixed(state.Limits{}), Cluster: f, Leases: f, Healer: f, Prober: f, Logger: slog.New(slog.DiscardHandler)}
-	enforcer := addRoleParts(&opts, func(context.Context, bool) error { f.readOnlyCalls++; return f.setReadOnly() })
+	addRoleParts(&opts, func(context.Context, bool) error { f.readOnlyCalls++; return f.setReadOnly() })
 	l := &Loop{opts: opts}
-	enforcer.Loop = l
 	return l
 }
 
@@ -54,10 +53,10 @@ func (l *Loop) assess(obs state.Observation, primary *state.PrimaryRecord, now t
 	l.assessSnapshot(new(l.takeSnapshot(obs, now)), primary)
 }
 
-// addRoleParts completes opts with the real enforcer and confirmer. The caller sets the enforcer's Loop.
+// addRoleParts completes opts with the real enforcer and confirmer.
 // The recorded primary always answers that it is writable.
-func addRoleParts(opts *LoopOptions, setReadOnly func(context.Context, bool) error) *role.ReadOnlyEnforcer {
-	enforcer := &role.ReadOnlyEnforcer{
+func addRoleParts(opts *LoopOptions, setReadOnly func(context.Context, bool) error) {
+	opts.Enforcer = &role.ReadOnlyEnforcer{
 		Node:        opts.Node,
 		Consensus:   opts.Leases,
 		Policy:      opts.Policy,
@@ -71,9 +70,7 @@ func addRoleParts(opts *LoopOptions, setReadOnly func(context.Context, bool) err
 		PeerTimeout: time.Second,
 		Logger:      opts.Logger,
 	}
-	opts.Enforcer = enforcer
 	opts.Confirmer = role.NewConfirmer(role.ConfirmerOptions{Consensus: opts.Leases, Logger: opts.Logger})
-	return enforcer
 }
 
 // runOnce runs one iteration of the loop, and waits for the actions that it starts.
@@ -81,7 +78,7 @@ func (f *fakeCollaborators) runOnce(t *testing.T, l *Loop) state.Diagnosis {
 	t.Helper()
 	var attempts sync.WaitGroup
 	l.assess(f.obs, nil, Now)
-	l.opts.Enforcer.Enforce(t.Context(), &attempts)
+	l.opts.Enforcer.Enforce(t.Context(), &attempts, l)
 	attempts.Wait()
 	return l.Diagnosis()
 }
@@ -131,7 +128,7 @@ func TestPromotionBetweenProbesPreventsReadOnly(t *testing.T) {
 	f.obs.MadeWritable = true
 
 	var tasks sync.WaitGroup
-	l.opts.Enforcer.Enforce(t.Context(), &tasks)
+	l.opts.Enforcer.Enforce(t.Context(), &tasks, l)
 	tasks.Wait()
 	if failure := l.opts.Enforcer.FormerPrimaryCondition().Quoted; failure != "" || f.readOnlyCalls > 0 {
 		t.Errorf("closed %d times, %v", f.readOnlyCalls, failure)

@@ -14,8 +14,7 @@ import (
 
 // Loop probes mysqld, decides and acts, once every interval.
 type Loop struct {
-	opts    LoopOptions
-	polling []atomic.Bool // by index in opts.Pollers: the last call still runs
+	opts LoopOptions
 
 	// mu guards all remaining fields. Methods whose name ends in Locked need it held.
 	mu sync.Mutex
@@ -61,7 +60,6 @@ func NewLoop(opts LoopOptions) (*Loop, error) {
 
 	l := &Loop{
 		opts:               opts,
-		polling:            make([]atomic.Bool, len(opts.Pollers)),
 		state:              initial,
 		memory:             state.RestoreMemory(saved),
 		lastReachable:      saved,
@@ -76,13 +74,25 @@ func NewLoop(opts LoopOptions) (*Loop, error) {
 	return l, nil
 }
 
-// Run runs the loop until ctx ends, and then waits for the background tasks that it started.
-func (l *Loop) Run(ctx context.Context) error {
+// poller is a [pass.Poller] of a running loop.
+type poller struct {
+	poll    pass.Poller
+	running atomic.Bool
+}
+
+// Run runs the loop until ctx ends, and then waits for the background tasks that it started. The pollers are not among
+// the options, because they may use the loop.
+func (l *Loop) Run(ctx context.Context, polls ...pass.Poller) error {
+	var pollers []*poller
+	for _, poll := range polls {
+		pollers = append(pollers, &poller{poll: poll})
+	}
+
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 
 	for {
-		l.runOnce(ctx, &tasks)
+		l.runOnce(ctx, &tasks, pollers)
 
 		jittered := l.opts.Interval*9/10 + rand.N(l.opts.Interval/5+1)
 		select {
@@ -96,7 +106,7 @@ func (l *Loop) Run(ctx context.Context) error {
 
 // runOnce runs one pass: it takes a snapshot, updates and publishes the node's state, and starts a remedy if one is due.
 // Everything after the probe that may block runs as a background task, so that reports stay current.
-func (l *Loop) runOnce(ctx context.Context, tasks *sync.WaitGroup) {
+func (l *Loop) runOnce(ctx context.Context, tasks *sync.WaitGroup, pollers []*poller) {
 	// Observe.
 	wasBusy := l.IgnoresProbes()
 	primary := l.opts.Leases.State().Primary
@@ -119,11 +129,11 @@ func (l *Loop) runOnce(ctx context.Context, tasks *sync.WaitGroup) {
 
 	// Keep writers away from a server that may not be the primary.
 	l.confirmPrimary(ctx, tasks)
-	l.opts.Enforcer.Enforce(ctx, tasks)
+	l.opts.Enforcer.Enforce(ctx, tasks, l)
 
 	// Decide, and hand the result to the other components.
 	decision := l.decideWithoutQueries(&snapshot)
-	l.distribute(ctx, tasks, snapshot)
+	l.distribute(ctx, tasks, snapshot, pollers)
 
 	// Act.
 	if !l.claimAttempt(decision, now) {
@@ -149,7 +159,7 @@ func (l *Loop) takeSnapshot(obs state.Observation, now time.Time) pass.Snapshot 
 }
 
 // distribute calls the observers with the result of a pass, and starts the pollers that are idle.
-func (l *Loop) distribute(ctx context.Context, tasks *sync.WaitGroup, snapshot pass.Snapshot) {
+func (l *Loop) distribute(ctx context.Context, tasks *sync.WaitGroup, snapshot pass.Snapshot, pollers []*poller) {
 	result := &pass.Result{Snapshot: snapshot, Rebuild: l.opts.Healer.Progress()}
 	result.Serving = l.servingIn(snapshot.View, func() model.ConsensusState { return snapshot.Cluster })
 	l.mu.Lock()
@@ -159,11 +169,11 @@ func (l *Loop) distribute(ctx context.Context, tasks *sync.WaitGroup, snapshot p
 	for _, observe := range l.opts.Observers {
 		observe(result)
 	}
-	for i, poll := range l.opts.Pollers {
-		if l.polling[i].CompareAndSwap(false, true) {
+	for _, p := range pollers {
+		if p.running.CompareAndSwap(false, true) {
 			tasks.Go(func() {
-				defer l.polling[i].Store(false)
-				poll(ctx, result)
+				defer p.running.Store(false)
+				p.poll(ctx, result)
 			})
 		}
 	}

@@ -49,7 +49,7 @@ type Healer interface {
 
 // ReadOnlyEnforcer sets the server read-only if it must not be writable; see role.ReadOnlyEnforcer.
 type ReadOnlyEnforcer interface {
-	Enforce(ctx context.Context, tasks *sync.WaitGroup)
+	Enforce(ctx context.Context, tasks *sync.WaitGroup, loop pass.Loop)
 	// FormerPrimaryCondition returns a condition that tells operators what the enforcer will do next. It is called with the loop's
 	// lock held.
 	FormerPrimaryCondition() state.Condition
@@ -110,7 +110,6 @@ type LoopOptions struct {
 	// Checks return the conditions that concern this node's role. Their order breaks ties in severity.
 	Checks    []pass.Check
 	Observers []pass.Observer
-	Pollers   []pass.Poller
 }
 
 func (o *LoopOptions) validate() error {

@@ -26,16 +26,15 @@ func TestPassReadsOnceAndIsNotHeldUpByAPoller(t *testing.T) {
 				observed++
 			}
 		}}
-		l.opts.Pollers = []pass.Poller{
-			func(ctx context.Context, _ *pass.Result) { slow.Add(1); <-ctx.Done() },
-			func(context.Context, *pass.Result) { quick.Add(1) },
+		pollers := []*poller{
+			{poll: func(ctx context.Context, _ *pass.Result) { slow.Add(1); <-ctx.Done() }},
+			{poll: func(context.Context, *pass.Result) { quick.Add(1) }},
 		}
-		l.polling = make([]atomic.Bool, len(l.opts.Pollers))
 
 		ctx, cancel := context.WithCancel(t.Context())
 		var tasks sync.WaitGroup
 		for range 3 {
-			l.runOnce(ctx, &tasks)
+			l.runOnce(ctx, &tasks, pollers)
 			synctest.Wait()
 		}
 		cancel()

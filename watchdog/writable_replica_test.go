@@ -47,7 +47,7 @@ func TestWritableReplicaIsSetReadOnly(t *testing.T) {
 		}
 		var attempts sync.WaitGroup
 		l.assess(f.obs, nil, Now)
-		l.opts.Enforcer.Enforce(t.Context(), &attempts)
+		l.opts.Enforcer.Enforce(t.Context(), &attempts, l)
 		attempts.Wait()
 		if s := l.State(); s.Has(state.WritableReplica) != c.reported || c.reported && s.Health() == state.HealthHealthy || set != c.sets {
 			t.Errorf("%s: set read-only: %t, in state %+v", name, set, s)

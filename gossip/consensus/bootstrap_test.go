@@ -260,7 +260,7 @@ func TestDamagedNodeIDIsReported(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := n.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "raft state damaged") {
+		if err := n.Start(t.Context(), nil); err == nil || !strings.Contains(err.Error(), "raft state damaged") {
 			t.Errorf("start with another incarnation: %v", err)
 		}
 		writeFile(t, seat.dir+"/"+identityFile, "nonsense\n")

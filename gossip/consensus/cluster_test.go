@@ -44,6 +44,7 @@ type testHost struct {
 	node            *Node   // nil while it is not running
 	unhealthy       bool    // gossip reports it as not eligible for leadership
 	tune            func(*Options)
+	nextPrimary     NextPrimary
 	protocolVersion int // 0 means the current release
 }
 
@@ -162,7 +163,7 @@ func (tc *testCluster) start(name string) *Node {
 	if err != nil {
 		tc.t.Fatal(err)
 	}
-	if err := n.Start(tc.t.Context()); err != nil {
+	if err := n.Start(tc.t.Context(), tc.hosts[name].nextPrimary); err != nil {
 		tc.t.Fatal(err)
 	}
 	tc.mu.Lock()

@@ -96,7 +96,8 @@ func New(opts Options) (*Node, error) {
 func (n *Node) RaftID() string { return string(n.id) }
 
 // Start opens the store, and starts Raft and the background loops. It does not wait for the cluster to have a leader.
-func (n *Node) Start(context.Context) error {
+// nextPrimary may be nil.
+func (n *Node) Start(_ context.Context, nextPrimary NextPrimary) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.stopped {
@@ -116,7 +117,7 @@ func (n *Node) Start(context.Context) error {
 	n.lastMachine = inst.machine
 
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	n.wg.Go(func() { n.supervise(n.ctx, inst) })
+	n.wg.Go(func() { n.supervise(n.ctx, inst, nextPrimary) })
 	n.wg.Go(func() { n.pollPrimaryWithoutQuorum(n.ctx) })
 	return nil
 }
@@ -164,9 +165,9 @@ func (n *Node) finishShutdown() {
 }
 
 // supervise runs the Raft instance, and replaces it whenever it fails, until ctx is cancelled.
-func (n *Node) supervise(ctx context.Context, inst *raftInstance) {
+func (n *Node) supervise(ctx context.Context, inst *raftInstance, nextPrimary NextPrimary) {
 	for {
-		lastContact := n.serve(ctx, inst)
+		lastContact := n.serve(ctx, inst, nextPrimary)
 		if err := inst.close(); err != nil {
 			n.log.Warn("raft closed with an error", "err", err)
 		}
@@ -193,14 +194,14 @@ func (n *Node) supervise(ctx context.Context, inst *raftInstance) {
 
 // serve runs the background loops of one Raft instance until that fails or ctx is cancelled, and then takes the
 // instance out of service. It returns the time of the instance's last contact with a leader.
-func (n *Node) serve(ctx context.Context, inst *raftInstance) time.Time {
+func (n *Node) serve(ctx context.Context, inst *raftInstance, nextPrimary NextPrimary) time.Time {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 
 	var loops sync.WaitGroup
 	loops.Go(func() { n.runLeaderLoop(ctx, inst) })
 	loops.Go(func() { n.runJoinLoop(ctx, inst) })
-	loops.Go(func() { n.maintainRecords(ctx, inst) })
+	loops.Go(func() { n.maintainRecords(ctx, inst, nextPrimary) })
 
 	select {
 	case <-ctx.Done():

@@ -60,10 +60,6 @@ type Options struct {
 	// Call sends body over mutual TLS to Node.Handle of the sidecar at peerAddress, and returns the response.
 	Call func(ctx context.Context, peerAddress string, body []byte) ([]byte, error)
 
-	// NextPrimary returns the server that should replace the recorded primary, or nil for no change. The leader polls
-	// it with the names of all data nodes. It is optional.
-	NextPrimary func(members []string) *state.PrimaryRecord
-
 	Logger     *slog.Logger
 	Registerer prometheus.Registerer // nil disables the metrics
 

@@ -197,14 +197,18 @@ func (n *Node) Primary() *state.PrimaryRecord {
 	return new(p.PrimaryRecord)
 }
 
+// NextPrimary returns the server that should replace the recorded primary, or nil for no change. The leader polls it
+// with the names of all data nodes.
+type NextPrimary func(members []string) *state.PrimaryRecord
+
 // maintainRecords saves the cached primary record and settings to disk whenever they change, until ctx is cancelled.
 // While this node is the Raft leader, it also checks periodically whether another server has become the MySQL primary,
 // and records that.
-func (n *Node) maintainRecords(ctx context.Context, inst *raftInstance) {
+func (n *Node) maintainRecords(ctx context.Context, inst *raftInstance, nextPrimary NextPrimary) {
 	n.saveRecords(inst.store)
 	for {
 		var tick <-chan time.Time
-		if n.opts.NextPrimary != nil && inst.leaderTerm.Load() != 0 {
+		if nextPrimary != nil && inst.leaderTerm.Load() != 0 {
 			tick = time.After(retry.UntilNextTick(primaryCheckInterval))
 		}
 		select {
@@ -213,7 +217,7 @@ func (n *Node) maintainRecords(ctx context.Context, inst *raftInstance) {
 		case <-n.changed:
 			n.saveRecords(inst.store)
 		case <-tick:
-			n.proposeObservedPrimary(ctx, inst)
+			n.proposeObservedPrimary(ctx, inst, nextPrimary)
 		}
 	}
 }
@@ -236,9 +240,9 @@ func (n *Node) pollPrimaryWithoutQuorum(ctx context.Context) {
 	}
 }
 
-// proposeObservedPrimary asks opts.NextPrimary whether another server has become the MySQL primary. If so, it proposes
+// proposeObservedPrimary asks nextPrimary whether another server has become the MySQL primary. If so, it proposes
 // a new primary record that names that server. It does nothing unless this node is the Raft leader.
-func (n *Node) proposeObservedPrimary(ctx context.Context, inst *raftInstance) {
+func (n *Node) proposeObservedPrimary(ctx context.Context, inst *raftInstance, nextPrimary NextPrimary) {
 	term := inst.leaderTerm.Load()
 	isLeader := term != 0 && inst.removalNotice.Load() == nil && inst.raft.State() == raft.Leader
 	if !isLeader {
@@ -249,7 +253,7 @@ func (n *Node) proposeObservedPrimary(ctx context.Context, inst *raftInstance) {
 		return // the other members may have a record, and have not been asked in this term
 	}
 
-	next := n.opts.NextPrimary(inst.dataNodes())
+	next := nextPrimary(inst.dataNodes())
 	if next == nil {
 		return
 	}

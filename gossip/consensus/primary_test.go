@@ -147,7 +147,7 @@ func TestPrimaryRecordFromALongerLogIsAdopted(t *testing.T) {
 	}
 }
 
-// observedPrimary is a fake for Options.NextPrimary. It makes every leader observe the primary that the test has set.
+// observedPrimary is a fake for NextPrimary. It makes every leader observe the primary that the test has set.
 type observedPrimary struct{ node atomic.Pointer[string] }
 
 func (p *observedPrimary) set(node string) { p.node.Store(&node) }
@@ -155,18 +155,12 @@ func (p *observedPrimary) set(node string) { p.node.Store(&node) }
 // install makes all nodes of the cluster use the fake from their next start.
 func (p *observedPrimary) install(tc *testCluster) {
 	for _, name := range tc.names {
-		before := tc.hosts[name].tune
-		tc.hosts[name].tune = func(o *Options) {
-			if before != nil {
-				before(o)
+		tc.hosts[name].nextPrimary = func([]string) *state.PrimaryRecord {
+			next := p.node.Load()
+			if was := tc.node(name); next == nil || was == nil || was.Primary() != nil && was.Primary().Node == *next {
+				return nil
 			}
-			o.NextPrimary = func([]string) *state.PrimaryRecord {
-				next := p.node.Load()
-				if was := tc.node(name); next == nil || was == nil || was.Primary() != nil && was.Primary().Node == *next {
-					return nil
-				}
-				return &state.PrimaryRecord{Node: *next, ServerUUID: "id-" + *next}
-			}
+			return &state.PrimaryRecord{Node: *next, ServerUUID: "id-" + *next}
 		}
 	}
 }

@@ -296,7 +296,7 @@ func TestHoleInTheLogIsReported(t *testing.T) {
 		if n, err = New(tc.options("db1")); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.Start(t.Context()); err == nil || !strings.Contains(err.Error(), "raft state damaged") {
+		if err := n.Start(t.Context(), nil); err == nil || !strings.Contains(err.Error(), "raft state damaged") {
 			t.Errorf("start: %v", err)
 		}
 	})

@@ -66,10 +66,10 @@ func TestLeaseLifecycleOverTCP(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := n.Start(t.Context()); err != nil {
+		if err := n.Start(t.Context(), nil); err != nil {
 			t.Fatal(err)
 		}
-		if err := n.Start(t.Context()); err != nil {
+		if err := n.Start(t.Context(), nil); err != nil {
 			t.Fatalf("second start: %v", err)
 		}
 		defer stopTwice(t, n)
@@ -126,7 +126,7 @@ func stopTwice(t *testing.T, n *Node) {
 			t.Errorf("stop: %v", err)
 		}
 	}
-	if err := n.Start(ctx); err == nil {
+	if err := n.Start(ctx, nil); err == nil {
 		t.Error("started after stop")
 	}
 }

@@ -275,7 +275,7 @@ func (r *Reconciler) reconcileSidecarPassword(ctx context.Context) error {
 }
 
 // setSidecarPassword changes the password on the server first, and then in the file. The sidecar can still log in
-// between the two steps, because [Reconciler.CandidatePasswords] returns both passwords.
+// between the two steps, because [CandidatePasswords] returns both passwords.
 func (r *Reconciler) setSidecarPassword(ctx context.Context, password secret.Secret) error {
 	if err := r.checkMayChange(ctx); err != nil {
 		return err
@@ -286,16 +286,16 @@ func (r *Reconciler) setSidecarPassword(ctx context.Context, password secret.Sec
 	return statedir.Save(r.opts.SidecarPasswordFile, []byte(password.Reveal()+"\n"))
 }
 
-// CandidatePasswords returns the passwords to try for the sidecar's own account, in order: the one in
-// SidecarPasswordFile, and the desired one if it differs. The server gets a new password before the file does.
-func (r *Reconciler) CandidatePasswords() []secret.Secret {
+// CandidatePasswords returns the passwords to try for the sidecar's own account, in order: the one in its file, and the
+// desired one if it differs. The server gets a new password before the file does.
+func CandidatePasswords(file string, desired secret.Secret) []secret.Secret {
 	var candidates []secret.Secret
-	stored, err := secret.FromFile(r.opts.SidecarPasswordFile)
+	stored, err := secret.FromFile(file)
 	if err == nil {
 		candidates = append(candidates, stored)
 	}
-	if want := r.opts.DesiredPasswords().Sidecar; !want.IsZero() && want != stored {
-		candidates = append(candidates, want)
+	if !desired.IsZero() && desired != stored {
+		candidates = append(candidates, desired)
 	}
 	return candidates
 }

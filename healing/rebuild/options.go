@@ -10,10 +10,8 @@ import (
 	"resilver/healing/node/replication"
 	"resilver/healing/rebuild/preflight"
 	"resilver/healing/rows/scan"
-	"resilver/watchdog"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
-	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
 
@@ -36,9 +34,6 @@ type Options struct {
 	CompareCopy func(ctx context.Context, clone scan.Clone) (model.ChecksumSummary, error)
 	// Checksums fetches table checksums or rows from a node.
 	Checksums func(ctx context.Context, node string, req model.ChecksumRequest) (model.Checksums, error)
-
-	// Evaluate decides on a request with all safety checks. Package healing uses it to retry an interrupted clone.
-	Evaluate func(context.Context, policy.RebuildRequest) (model.Decision, watchdog.RebuildPlan)
 
 	LeaseTTL     time.Duration                // also how long a clone waits for an unreachable donor
 	Shutdown     bool                         // shut the old server down cleanly instead of killing it

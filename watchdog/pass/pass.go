@@ -95,3 +95,12 @@ type Observer func(*Result)
 // Poller is work that waits for a server, a disk or a peer. A pass starts it in the background, unless the previous call
 // still runs. It returns at once if nothing is due.
 type Poller func(context.Context, *Result)
+
+// Loop is what watchdog.Loop offers to a component that it calls, for the last check before an action.
+type Loop interface {
+	State() state.State
+	Reassess(ctx context.Context) (state.Observation, state.State)
+	RecordReadOnly(before state.Observation)
+	IgnoresProbes() bool
+	TriggerProbe()
+}

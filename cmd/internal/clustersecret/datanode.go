@@ -82,14 +82,25 @@ func ReplicationPassword(cfg *config.Config, keyring *Keyring, initial secret.Se
 	return initial
 }
 
+// SidecarPasswords returns the passwords to try for the sidecar's MySQL account, whose password is stored in file.
+func (r *Keyring) SidecarPasswords(file string) []secret.Secret {
+	return accounts.CandidatePasswords(file, r.desiredSidecarPassword(file))
+}
+
+// desiredSidecarPassword is empty unless resilver has created the account whose password is stored in file.
+func (r *Keyring) desiredSidecarPassword(file string) (password secret.Secret) {
+	if filepath.Base(file) == bundle.PasswordFile {
+		password, _ = r.Passwords()
+	}
+	return password
+}
+
 // desiredPasswords returns the passwords that the sidecar's MySQL account and the replication account should have. It
 // sets a password only if resilver has created that account. For an account that the operator has configured, the
 // password stays empty, so that the account is left alone.
 func (k *DataNode) desiredPasswords() (passwords accounts.Passwords) {
 	cfg := k.roster.Config.MySQL
-	if filepath.Base(cfg.PasswordFile) == bundle.PasswordFile {
-		passwords.Sidecar, _ = k.keyring.Passwords()
-	}
+	passwords.Sidecar = k.keyring.desiredSidecarPassword(cfg.PasswordFile)
 	if cfg.Replication.User == ReplicationUser {
 		passwords.Replication = ReplicationPassword(k.roster.Config, k.keyring, k.initialReplicationPassword)
 	}

@@ -145,7 +145,9 @@ func (c *accountCluster) setUpNode(at *lab.Node) *accountNode {
 
 	log := slog.New(slog.NewTextHandler(&c.log, nil)).With("node", n.Name)
 	n.db, err = mysql.Open(mysql.Options{Socket: n.Socket, User: cfg.MySQL.User, Timeout: 10 * time.Second, Logger: log,
-		Passwords: func() []secret.Secret { return n.reconciler.CandidatePasswords() }})
+		Passwords: func() []secret.Secret {
+			return accounts.CandidatePasswords(n.passwordFile, c.desiredPasswords().Sidecar)
+		}})
 	must(t, err)
 	t.Cleanup(func() { must(t, n.db.Disconnect()) })
 	n.threads = replicationtest.Reconciler(mysqld.LiveServer{Server: n.db}, state)
@@ -311,7 +313,7 @@ func (c *accountCluster) testSecretRotation() {
 	c.awaitPending("has not replicated", on[1])
 	c.waitUntil("more passes", func() (bool, string) { return c.quorumChecks.Load() > asked+1, "" })
 	for _, n := range on {
-		if own := n.reconciler.CandidatePasswords()[0]; c.executed(n) != before || c.login(n, old.Replication) != nil || own != passwordOf("own", 0) {
+		if own := accounts.CandidatePasswords(n.passwordFile, c.desiredPasswords().Sidecar)[0]; c.executed(n) != before || c.login(n, old.Replication) != nil || own != passwordOf("own", 0) {
 			t.Errorf("%s was changed without a majority", n.Name)
 		}
 	}
@@ -347,7 +349,7 @@ func (c *accountCluster) testSecretRotation() {
 		if !c.isMariaDB() {
 			continue
 		}
-		if logins := n.reconciler.CandidatePasswords(); !slices.Equal(logins, []secret.Secret{c.desiredPasswords().Sidecar}) {
+		if logins := accounts.CandidatePasswords(n.passwordFile, c.desiredPasswords().Sidecar); !slices.Equal(logins, []secret.Secret{c.desiredPasswords().Sidecar}) {
 			t.Errorf("%s has %d passwords of its own, or another", n.Name, len(logins))
 		}
 		// As after a crash between the server and the file.

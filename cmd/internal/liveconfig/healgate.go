@@ -9,8 +9,8 @@ import (
 	"resilver/config"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
-	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/statedir"
 )
 
@@ -66,20 +66,18 @@ func (g *HealGate) WaitReason() (reason string, checking bool) {
 	return g.failureReason, false
 }
 
-// Run runs the checks of `resilver doctor` whenever this node must pass them before it may heal, and repeats them after
-// a failure. It returns when ctx is cancelled.
-func (g *HealGate) Run(ctx context.Context, runDoctor func(context.Context) admin.Doctor) error {
-	for retry.Wait(ctx, time.Second) == nil {
-		if reason, _ := g.WaitReason(); reason == "" {
-			continue
+// Poller returns the poller that runs the checks of `resilver doctor` whenever this node must pass them before it may
+// heal, and repeats them after a failure.
+func (g *HealGate) Poller(runDoctor func(context.Context) admin.Doctor) pass.Poller {
+	var notBefore time.Time
+	return func(ctx context.Context, _ *pass.Result) {
+		if reason, _ := g.WaitReason(); reason == "" || time.Now().Before(notBefore) {
+			return
 		}
-
-		passed := g.runChecks(ctx, runDoctor, g.requestedAt())
-		if !passed && retry.Wait(ctx, healGateRetryInterval) != nil {
-			return nil
+		if passed := g.runChecks(ctx, runDoctor, g.requestedAt()); !passed {
+			notBefore = time.Now().Add(healGateRetryInterval)
 		}
 	}
-	return nil
 }
 
 // runChecks runs the checks of `resilver doctor` once, and reports whether they passed. requestedAt is when an operator

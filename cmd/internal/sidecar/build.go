@@ -10,6 +10,7 @@ import (
 	"resilver/config/secret"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/node/service"
+	"resilver/healing/topology/external"
 	"resilver/healing/topology/recovery"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/state"
@@ -25,6 +26,23 @@ func (s *Sidecar) buildStateDir() error {
 	return nil
 }
 
+// buildSystemd creates the client for mysqld's unit, if systemd is its service manager.
+func (s *Sidecar) buildSystemd() (err error) {
+	if s.cfg.MySQL.Service.Kind != config.ServiceSystemd {
+		return nil
+	}
+
+	s.systemd, err = service.NewSystemd(service.SystemdOptions{
+		Unit:     s.cfg.MySQL.Service.Unit,
+		HoldFile: service.HoldPath(s.cfg.StateDir),
+		Logger:   s.opts.Logger,
+	})
+	if err != nil {
+		return fmt.Errorf("mysql.service: %w", err)
+	}
+	return nil
+}
+
 // buildServer creates the client for the local mysqld.
 func (s *Sidecar) buildServer() error {
 	password, err := readSecretFile(s.cfg.MySQL.PasswordFile)
@@ -36,8 +54,11 @@ func (s *Sidecar) buildServer() error {
 		return err
 	}
 
+	s.externalSource = external.OpenSource(s.cfg.Node.Name, s.files, s.raft.Primary)
 	opts := s.connectionOptions(s.cfg.MySQL.Socket, password, s.cfg.Probe.Timeout)
-	opts.MayConnect = func(ctx context.Context) error { return service.MayConnect(ctx, s.service) }
+	if s.systemd != nil {
+		opts.MayConnect = func(ctx context.Context) error { return service.MayConnect(ctx, s.systemd) }
+	}
 	opts.IsExternal = s.externalSource.FeedsPrimary
 	opts.DonorAccount = s.donorAccount
 	opts.ReplicaStart = s.replicaStart.Get
@@ -47,6 +68,7 @@ func (s *Sidecar) buildServer() error {
 	}
 
 	s.onStop("connections to mysqld", s.server.Disconnect)
+	s.onStop("requests from peers", s.peerPort.Close) // first, because their handlers use those connections
 	return nil
 }
 
@@ -65,7 +87,7 @@ func (s *Sidecar) connectionOptions(socket string, password secret.Secret, timeo
 		Logger:   s.opts.Logger,
 	}
 	if s.opts.Secret != nil && !password.IsZero() {
-		opts.Passwords = func() []secret.Secret { return s.secret.Accounts.CandidatePasswords() } // s.secret is built later
+		opts.Passwords = func() []secret.Secret { return s.opts.Secret.SidecarPasswords(s.cfg.MySQL.PasswordFile) }
 	}
 	return opts
 }
@@ -78,15 +100,7 @@ func (s *Sidecar) buildService() error {
 		s.service = service.Supervised{Socket: SuperviseSocket(s.cfg.StateDir)}
 
 	case config.ServiceSystemd:
-		unit, err := service.NewSystemd(service.SystemdOptions{
-			Unit:     cfg.Unit,
-			HoldFile: service.HoldPath(s.cfg.StateDir),
-			Logger:   s.opts.Logger,
-		})
-		if err != nil {
-			return fmt.Errorf("mysql.service: %w", err)
-		}
-		s.service = unit
+		s.service = s.systemd
 
 	case config.ServiceCommand:
 		command, err := service.NewCommand(service.CommandOptions{

@@ -38,7 +38,6 @@ func (s *Sidecar) buildDataChecks() (err error) {
 		Interval: schemaCheckInterval,
 		DataID:   s.historyLoss.DataID,
 		Files:    s.files,
-		Find:     s.healer.FindErrant,
 		Logger:   s.opts.Logger,
 	})
 	s.schemaChecker = schemadiff.New(schemadiff.Options{
@@ -109,7 +108,6 @@ func (s *Sidecar) missingDataReasons(ctx context.Context) (reasons []string) {
 }
 
 // buildDataless builds the tracker of errant transactions that change no data, such as FLUSH SLOW LOGS on a replica.
-// The tracker's callbacks use components that are built later.
 func (s *Sidecar) buildDataless() error {
 	s.datalessTracker = dataless.New(dataless.Options{
 		Node:         s.cfg.Node.Name,
@@ -126,10 +124,8 @@ func (s *Sidecar) buildDataless() error {
 			}
 			return ""
 		},
-		MayChange:   func(node string) bool { return !s.policy().ObserveOnly() && !s.raft.State().PausedOn(node) },
-		Busy:        s.mustLeaveServerAlone,
-		Exclusively: func(ctx context.Context, do func(context.Context) error) error { return s.role.Exclusively(ctx, do) },
-		Logger:      s.opts.Logger,
+		MayChange: func(node string) bool { return !s.policy().ObserveOnly() && !s.raft.State().PausedOn(node) },
+		Logger:    s.opts.Logger,
 	})
 	return nil
 }

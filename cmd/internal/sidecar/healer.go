@@ -18,12 +18,22 @@ import (
 	"resilver/healing/rebuild"
 	"resilver/healing/rebuild/preflight"
 	"resilver/healing/rows/scan"
-	"resilver/watchdog"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
-	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
+
+// buildPreflight builds the checks that precede a rebuild, and the local mysqld as they see it.
+func (s *Sidecar) buildPreflight() error {
+	methods, err := s.newCloneMethods()
+	if err != nil {
+		return err
+	}
+
+	s.preflight = s.preflightOptions(methods)
+	s.instance = s.preflight.Instance
+	return nil
+}
 
 // buildHealer builds the healer, which runs rebuilds.
 func (s *Sidecar) buildHealer() error {
@@ -31,16 +41,8 @@ func (s *Sidecar) buildHealer() error {
 	if err != nil {
 		return err
 	}
-	methods, err := s.buildCloneMethods()
-	if err != nil {
-		return err
-	}
 
-	preflightOpts := s.preflightOptions(methods)
-	s.instance = preflightOpts.Instance
-	s.preflight = preflightOpts
-
-	s.healer, err = healing.New(s.rebuildOptions(preflightOpts, password))
+	s.healer, err = healing.New(s.rebuildOptions(password), &s.rebuilding)
 	return err
 }
 
@@ -74,15 +76,16 @@ func (s *Sidecar) preflightOptions(methods []method.Method) preflight.Options {
 		Dataless:          s.datalessGTIDs,
 		NeverAcknowledged: s.lossCounter.NeverAcknowledged,
 		LastRestore:       func() *state.Restore { return s.raft.State().Restore },
-		RemovedSettings:   s.replication.RemovedSettings,
 		DebianConfig:      s.opts.DebianConfig,
 	}
 }
 
-// rebuildOptions returns the healer's options. password is that of the sidecar's MySQL account. The loop and the
-// scanner are built after the healer, so the options reach them through closures.
-func (s *Sidecar) rebuildOptions(preflightOpts preflight.Options, password secret.Secret) rebuild.Options {
+// rebuildOptions returns the healer's options. password is that of the sidecar's MySQL account.
+func (s *Sidecar) rebuildOptions(password secret.Secret) rebuild.Options {
 	cfg := s.cfg
+	preflightOpts := s.preflight
+	preflightOpts.RemovedSettings = s.replication.RemovedSettings
+
 	return rebuild.Options{
 		Options:     preflightOpts,
 		ClusterName: cfg.Cluster.Name,
@@ -92,21 +95,16 @@ func (s *Sidecar) rebuildOptions(preflightOpts preflight.Options, password secre
 		Connect: func(socket string) (*mysql.Server, error) {
 			return mysql.Open(s.connectionOptions(socket, password, max(s.cfg.Probe.Timeout, minTemporaryServerTimeout)))
 		},
-		Tunnel:        s.peerPort.Client().Tunnel,
-		Backup:        s.peerPort.Client().Backup,
-		Checksums:     s.peerPort.Client().Checksums,
-		Refresh:       s.refreshRebuildOptions,
-		LeaveSemiSync: s.leaveSemiSync,
-		LeaseTTL:      cfg.Lease.TTL,
-		Evaluate: func(ctx context.Context, req policy.RebuildRequest) (model.Decision, watchdog.RebuildPlan) {
-			return s.loop.Evaluate(ctx, req)
-		},
+		Tunnel:          s.peerPort.Client().Tunnel,
+		Backup:          s.peerPort.Client().Backup,
+		Checksums:       s.peerPort.Client().Checksums,
+		Refresh:         s.refreshRebuildOptions,
+		LeaveSemiSync:   s.role.LeaveSemiSync,
+		LeaseTTL:        cfg.Lease.TTL,
 		BufferPoolDump:  s.peerPort.Client().BufferPoolDump,
 		DescribeServers: s.describeServers,
 		UseAllCores:     s.procLimiter.useAllCores,
-		CompareCopy: func(ctx context.Context, clone scan.Clone) (model.ChecksumSummary, error) {
-			return s.scanner.CompareClone(ctx, clone)
-		},
+		CompareCopy:     s.scanner.CompareClone,
 		SaveExtraRows: func(
 			ctx context.Context, rebuildID, primary string, reachable bool, checkSpace func(int64) error,
 		) (*model.ExtraRows, error) {
@@ -190,9 +188,9 @@ func (s *Sidecar) buildDonor() (err error) {
 	return err
 }
 
-// buildCloneMethods returns the clone methods that the configuration key rebuild.methods lists, in order of preference
+// newCloneMethods returns the clone methods that the configuration key rebuild.methods lists, in order of preference
 // and without duplicates. The value "auto" stands for all methods.
-func (s *Sidecar) buildCloneMethods() ([]method.Method, error) {
+func (s *Sidecar) newCloneMethods() ([]method.Method, error) {
 	var methods []method.Method
 	for _, configured := range s.cfg.Rebuild.Methods {
 		names := []string{configured}

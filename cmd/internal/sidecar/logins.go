@@ -9,12 +9,14 @@ import (
 	"resilver/watchdog/model"
 )
 
-// buildRefusedLogins completes the record of refused test logins, which all components share.
+// buildRefusedLogins builds the record of refused test logins, which all components share.
 func (s *Sidecar) buildRefusedLogins() error {
 	remote := logins.Accounts{Gossip: s.gossip, Peers: s.peerPort.Client(), Logger: s.opts.Logger}
-	s.refusedLogins.Tester = mysqld.LiveServer{Server: s.server}
-	s.refusedLogins.Version = remote.Version
-	s.refusedLogins.IsPrimary = remote.IsPrimary
+	s.refusedLogins = &mysqld.RefusedLogins{
+		Tester:    mysqld.LiveServer{Server: s.server},
+		Version:   remote.Version,
+		IsPrimary: remote.IsPrimary,
+	}
 	return nil
 }
 
@@ -25,7 +27,7 @@ func (s *Sidecar) buildLogins() error {
 		Gossip:         s.gossip,
 		Peers:          s.peerPort.Client(),
 		QuickPeers:     s.replicationPeers(),
-		Refused:        &s.refusedLogins,
+		Refused:        s.refusedLogins,
 		ManualCheck:    logins.Check(s.healer.ManualLoginCheck()),
 		RepeatedCheck:  logins.Check(s.healer.RepeatedLoginCheck()),
 		AdvertisedHost: s.advertisedHost(),
@@ -36,7 +38,7 @@ func (s *Sidecar) buildLogins() error {
 }
 
 func (s *Sidecar) limitedServer() mysqld.LimitedServer {
-	return mysqld.LimitedServer{LiveServer: mysqld.LiveServer{Server: s.server}, Logins: &s.refusedLogins}
+	return mysqld.LimitedServer{LiveServer: mysqld.LiveServer{Server: s.server}, Logins: s.refusedLogins}
 }
 
 // handleAccountVersion answers a sidecar whose login the local server has refused.

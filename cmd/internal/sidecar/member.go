@@ -39,6 +39,7 @@ type member struct {
 	files         *statedir.Dir
 	settings      *liveconfig.Settings
 	secretsDigest [sha256.Size]byte // of the secret files at the start; see Reload
+	directory     *gossip.Directory
 	peerPort      *peer.Port
 	gossip        *gossip.Gossip
 	raft          *consensus.Node
@@ -89,8 +90,9 @@ func (s *member) lockStateDir() error {
 	}
 	s.onStop("lock on state_dir", unlock)
 
-	s.files = &statedir.Dir{Path: s.cfg.StateDir, Logger: s.opts.Logger}
-	s.onStop("writes of state files", func() error { s.files.Wait(); return nil })
+	files := &statedir.Dir{Path: s.cfg.StateDir, Logger: s.opts.Logger}
+	s.onStop("writes of state files", func() error { files.Wait(); return nil })
+	s.files = files
 	return nil
 }
 
@@ -102,7 +104,11 @@ func (s *member) joinCluster(ctx context.Context, handlers peer.Handlers) error 
 	}
 	s.onStop("gossip", func() error { s.gossip.Stop(); return nil })
 
-	if err := s.raft.Start(ctx); err != nil {
+	discovery := &role.Discovery{View: s.gossip.View, MaxReportAge: s.maxReportAge()}
+	if s.cfg.Node.Arbiter {
+		discovery.HandOver = s.yieldLeadership // lets an arbiter pass the Raft leadership to a data node
+	}
+	if err := s.raft.Start(ctx, discovery.NextPrimary); err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	s.onStop("raft", func() error {
@@ -172,6 +178,7 @@ func (s *member) buildPeerPort() error {
 		return errors.New("cluster.tls specifies no certificates: create them with `resilver certs init` and `resilver certs issue`")
 	}
 
+	s.directory = gossip.NewDirectory(s.cfg.Node.Name, cluster.Name)
 	port, err := peer.Listen(peer.Options{
 		Address:       net.JoinHostPort(cluster.Bind, strconv.Itoa(cluster.PeerPort)),
 		Advertise:     s.peerAddress(),
@@ -181,8 +188,8 @@ func (s *member) buildPeerPort() error {
 		CAFile:        cluster.TLS.CA,
 		CertFile:      cluster.TLS.Cert,
 		KeyFile:       cluster.TLS.Key,
-		Nodes:         s.peerAddresses,
-		DownSince:     s.downSince,
+		Nodes:         s.directory.PeerAddresses,
+		DownSince:     s.directory.DownSince,
 		OnStreamStart: s.procLimiter.useAllCores,
 		Logger:        s.opts.Logger,
 	})
@@ -214,43 +221,12 @@ func (s *member) advertisedHost() string {
 	return s.cfg.Node.Name
 }
 
-// peerAddresses returns the peer port addresses of the nodes that are alive, by node name.
-func (s *member) peerAddresses() map[string]string {
-	addresses := map[string]string{}
-	if s.gossip == nil {
-		return addresses
-	}
-	for _, m := range s.gossip.Members() {
-		if m.Alive && m.PeerAddress != "" {
-			addresses[m.Name] = m.PeerAddress
-		}
-	}
-	return addresses
-}
-
-// downSince returns when gossip lost contact with a node. It is zero if the node is alive or was never seen.
-func (s *member) downSince(node string) state.Stamp {
-	if s.gossip == nil {
-		return state.Stamp{}
-	}
-	return s.gossip.View().Member(node).GoneSince
-}
-
 // isolation describes how this node is partitioned from the cluster, or returns nil if it is not.
 func (s *member) isolation() *model.Isolation {
 	return model.IsolationOf(s.gossip.View(), s.raft.State(), time.Now())
 }
 
 func (s *member) buildRaft() error {
-	discovery := &role.Discovery{
-		View:         func() state.View { return s.gossip.View() }, // gossip is built later
-		MaxReportAge: s.maxReportAge(),
-	}
-
-	if s.cfg.Node.Arbiter {
-		discovery.HandOver = s.yieldLeadership // lets an arbiter pass the Raft leadership to a data node
-	}
-
 	node, err := consensus.New(consensus.Options{
 		Name:        s.cfg.Node.Name,
 		Arbiter:     s.cfg.Node.Arbiter,
@@ -262,7 +238,6 @@ func (s *member) buildRaft() error {
 		TTL:         s.cfg.Lease.TTL,
 		CriticalMax: s.cfg.Lease.CriticalMax,
 		Members:     s.raftMembers,
-		NextPrimary: discovery.NextPrimary,
 		Call:        s.peerPort.Client().CallConsensus,
 		Logger:      s.opts.Logger,
 		Registerer:  s.nodeMetrics.registerer,
@@ -290,21 +265,16 @@ func (s *member) yieldLeadership() {
 
 // raftMembers converts gossip's member list for package consensus.
 func (s *member) raftMembers() []consensus.Member {
-	if s.gossip == nil {
-		return nil
-	}
-
-	view := s.gossip.View()
+	idle := s.directory.Idle()
 	var members []consensus.Member
-	for _, m := range s.gossip.Members() {
-		node := view.Nodes[m.Name]
+	for _, m := range s.directory.Members() {
 		members = append(members, consensus.Member{
 			Name:          m.Name,
 			GossipAddress: m.GossipAddress,
 			PeerAddress:   m.PeerAddress,
 			RaftID:        m.RaftID,
 			Alive:         m.Alive,
-			Healthy:       m.Arbiter || node.Reachable && node.Progress == nil,
+			Healthy:       m.Arbiter || idle[m.Name],
 		})
 	}
 	return members
@@ -318,6 +288,7 @@ func (s *member) buildGossip() error {
 	}
 
 	s.gossip, err = gossip.New(gossip.Options{
+		Directory:    s.directory,
 		KeyChanges:   s.gossipKeyChanges,
 		Removed:      s.raft.RemovedNodes,
 		Primary:      s.raft.Primary,

@@ -27,7 +27,6 @@ func (s *member) RemoveNode(ctx context.Context, req admin.RemoveRequest, by str
 	return s.roster().Remove(ctx, req, by, s.newGossipKey())
 }
 
-// roster may be called once gossip is built.
 func (s *member) roster() membership.Roster {
 	return membership.Roster{Config: s.cfg, Gossip: s.gossip, Raft: s.raft, Port: s.peerPort, MaxReportAge: s.maxReportAge()}
 }

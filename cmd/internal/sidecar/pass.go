@@ -8,12 +8,14 @@ import (
 	"resilver/healing/backup/keeper"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/rebuild/boot"
+	"resilver/healing/rows/dataless"
 	"resilver/healing/topology/historyloss"
 	"resilver/healing/topology/liveness"
 	"resilver/healing/topology/recovery"
 	"resilver/healing/topology/retention"
 	"resilver/healing/topology/role"
 	"resilver/watchdog"
+	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
 	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
@@ -27,7 +29,6 @@ import (
 func (s *Sidecar) buildLoop() (err error) {
 	last, _ := s.recorder.LastSeen() // the recorder has logged the error
 	s.retention = retention.New(s.server, s.opts.Logger)
-	enforcer := s.newReadOnlyEnforcer()
 	remedies := statedir.Open[model.RemedyHistory](s.files, statedir.RemediesFile)
 
 	s.loop, err = watchdog.NewLoop(watchdog.LoopOptions{
@@ -48,7 +49,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Gatherer:   s.healer,
 		Healer:     &boundedHealer{Healer: s.healer},
 		Remediator: s.replication,
-		Enforcer:   enforcer,
+		Enforcer:   s.newReadOnlyEnforcer(),
 		Confirmer:  s.confirmer,
 		Logger:     s.opts.Logger,
 
@@ -62,9 +63,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Facts:     s.facts(),
 		Checks:    s.checks(),
 		Observers: s.observers(),
-		Pollers:   s.pollers(),
 	})
-	enforcer.Loop = s.loop
 	return err
 }
 
@@ -110,7 +109,7 @@ func (s *Sidecar) checks() []pass.Check {
 		s.crashTracker.CrashLoopConditions,
 		liveness.SQLPortConditions,
 		s.restarts.Conditions,
-		s.externalSource.Conditions,
+		s.externalTracker.Conditions,
 	)
 	if s.cfg.Node.Candidate == config.CandidateNever {
 		checks = append(checks, role.NeverCandidate)
@@ -125,7 +124,6 @@ func (s *Sidecar) observers() []pass.Observer {
 		s.reportPass,
 		s.lossCounter.Observe,
 		s.role.Notify,
-		func(r *pass.Result) { s.datalessTracker.Notify(r.Local) },
 	}
 	if s.virtualIP != nil {
 		observers = append(observers, func(*pass.Result) {
@@ -141,15 +139,20 @@ func (s *Sidecar) observers() []pass.Observer {
 
 // pollers returns the work that a pass starts in the background.
 func (s *Sidecar) pollers() []pass.Poller {
+	api := &daemon{s}
 	return []pass.Poller{
 		s.schemaChecker.Poll,
-		s.errantDetector.Poll,
+		s.errantDetector.Poller(s.healer.FindErrant),
 		s.exceptions.Poll,
 		s.forecaster.Poll,
 		s.primaryProbe.Poll,
 		s.retention.Poll,
 		s.lossCounter.Poll,
-		s.externalSource.Poll,
+		s.externalTracker.Poll,
+		s.datalessTracker.Poller(dataless.Access{Busy: s.mustLeaveServerAlone, Exclusively: s.role.Exclusively}),
+		s.logins.CandidatePoller(s.role.SetLogins),
+		s.installer.Poller(api.Rebuild),
+		s.healGate.Poller(func(ctx context.Context) admin.Doctor { return api.runDoctor(ctx, false) }),
 		s.preflight.ClearErrantOnPromotion(),
 		func(ctx context.Context, _ *pass.Result) { s.replicaStart.Refresh(ctx, &s.instance) },
 	}

@@ -1,10 +1,7 @@
 package sidecar
 
 import (
-	"context"
-
 	"resilver/healing/rebuild/provision"
-	"resilver/watchdog/state"
 )
 
 // buildInstaller builds the component that finishes what `resilver install` began.
@@ -18,8 +15,3 @@ func (s *Sidecar) buildInstaller() error {
 	})
 	return nil
 }
-
-func (s *Sidecar) runInstaller(ctx context.Context) error { return s.installer.Run(ctx, &daemon{s}) }
-
-// LastObservation implements [provision.Node].
-func (d *daemon) LastObservation() state.Observation { return d.latest.Observation() }

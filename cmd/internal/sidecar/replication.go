@@ -1,25 +1,20 @@
 package sidecar
 
 import (
-	"context"
-
 	"resilver/healing/node/replication"
-	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
 
-// buildReplication builds the reconciler of the server's replication. The callbacks use components that are built later.
+// buildReplication builds the reconciler of the server's replication.
 func (s *Sidecar) buildReplication() error {
 	s.replication = replication.New(replication.Options{
-		Node:        s.cfg.Node.Name,
-		Server:      s.limitedServer(),
-		Files:       s.files,
-		Primary:     func() *state.PrimaryRecord { return s.raft.Primary() },
-		ReadBarrier: func(ctx context.Context) error { return s.raft.ReadBarrier(ctx) },
-		View:        func() state.View { return s.gossip.View() },
-		PeerState: func(ctx context.Context, node string) (model.PeerState, error) {
-			return s.replicationPeers().State(ctx, node)
-		},
+		Node:            s.cfg.Node.Name,
+		Server:          s.limitedServer(),
+		Files:           s.files,
+		Primary:         s.raft.Primary,
+		ReadBarrier:     s.raft.ReadBarrier,
+		View:            s.gossip.View,
+		PeerState:       s.replicationPeers().State,
 		LastObservation: s.latest.Observation,
 		TriggerProbe:    s.latest.TriggerProbe,
 		Standing:        s.standing,
@@ -33,7 +28,7 @@ func (s *Sidecar) buildReplication() error {
 
 // standing returns what the role, a rebuild and the operator are doing with this node.
 func (s *Sidecar) standing(obs *state.Observation) replication.Standing {
-	rebuild := s.healer.Progress()
+	rebuild := s.rebuilding.Progress()
 	standing := s.role.Standing(obs)
 	standing.Rebuilding, standing.OutOfService = rebuild.ChangesServer(), rebuild.OutOfService()
 	standing.Paused = s.policy().ObserveOnly() || s.raft.State().PausedOn(s.cfg.Node.Name)
@@ -44,5 +39,5 @@ func (s *Sidecar) standing(obs *state.Observation) replication.Standing {
 // rebuild, unless it is only a drill (a test rebuild). It is also so while another part of the sidecar has briefly
 // stopped the replication threads.
 func (s *Sidecar) mustLeaveServerAlone() bool {
-	return s.replication.Busy() || s.healer.Progress().ChangesServer()
+	return s.replication.Busy() || s.rebuilding.Progress().ChangesServer()
 }

@@ -23,7 +23,9 @@ func (s *Sidecar) buildRestart() error {
 		View:         s.gossip.View,
 		MaxReportAge: s.maxReportAge(),
 		PeerState:    s.replicationPeers().State,
-		PeerPosition: func(ctx context.Context, node string) (string, error) { return s.restarter(node).Position(ctx) },
+		PeerPosition: func(ctx context.Context, node string) (string, error) {
+			return s.peerPort.Client().Restarter(node).Position(ctx)
+		},
 		TriggerProbe: s.latest.TriggerProbe,
 		Failpoint:    s.opts.Failpoint,
 		Logger:       s.opts.Logger,

@@ -63,7 +63,7 @@ func (s *Sidecar) buildRole() error {
 		LeaseHolder:        s.leaseHolder,
 		LeaseVoter:         s.leaseVoter,
 		FailoverAfter:      s.autoFailoverDelay,
-		Addresses:          s.peerAddresses,
+		Addresses:          s.directory.PeerAddresses,
 		CrashLoop:          s.crashTracker.CrashLoop,
 		DiskHangs:          s.commitMonitor.DiskHangs,
 		FailoverAfterStall: func() time.Duration { return s.currentConfig().Policy.FailoverAfterStall },
@@ -77,7 +77,7 @@ func (s *Sidecar) buildRole() error {
 		SemiSyncPolicy:    s.semiSyncPolicy,
 		SemiSyncObstacles: s.semiSyncObstacles,
 		OutOfService: func() bool {
-			rebuild := s.healer.Progress()
+			rebuild := s.rebuilding.Progress()
 			return rebuild != nil && rebuild.OutOfService()
 		},
 		TriggerProbe: s.latest.TriggerProbe,
@@ -101,9 +101,7 @@ func (s *Sidecar) buildRole() error {
 		MaxReportAge:    s.maxReportAge(),
 	}
 
-	s.externalSource.Init(external.Options{
-		Node:        s.cfg.Node.Name,
-		Files:       s.files,
+	s.externalTracker = external.NewTracker(s.externalSource, external.Options{
 		Server:      s.server,
 		Consensus:   s.raft,
 		View:        s.gossip.View,
@@ -151,14 +149,14 @@ func (s *Sidecar) leaveSemiSync(ctx context.Context) (rejoin func(), err error) 
 }
 
 // newReadOnlyEnforcer returns the component that sets the local server read-only if it is writable while another node
-// is the primary. The caller must set its Loop field.
+// is the primary.
 func (s *Sidecar) newReadOnlyEnforcer() *role.ReadOnlyEnforcer {
 	return &role.ReadOnlyEnforcer{
 		Node:        s.cfg.Node.Name,
 		Consensus:   s.raft,
 		Policy:      s.policy,
 		View:        s.gossip.View,
-		Rebuild:     s.healer.Progress,
+		Rebuild:     s.rebuilding.Progress,
 		SetReadOnly: s.server.SetReadOnly,
 		Exclusively: s.role.Exclusively,
 		PeerState:   s.replicationPeers().State,

@@ -16,12 +16,12 @@ import (
 func (s *Sidecar) buildScan() (err error) {
 	s.scanner, err = scan.New(scan.Options{
 		Replication:     s.replication,
-		LeaveSemiSync:   s.leaveSemiSync,
+		LeaveSemiSync:   s.role.LeaveSemiSync,
 		Node:            s.cfg.Node.Name,
 		StateDir:        s.cfg.StateDir,
 		Settings:        s.scanSettings,
 		DataID:          s.historyLoss.DataID,
-		Idle:            func() bool { return s.healer.Running() == nil },
+		Idle:            func() bool { return s.rebuilding.Running() == nil },
 		Datadir:         s.datadir,
 		StagingDir:      s.cfg.Rebuild.StagingDir,
 		LastObservation: s.latest.Observation,

@@ -1,7 +1,6 @@
 package sidecar
 
 import (
-	"context"
 	"crypto/sha256"
 	"fmt"
 	"strconv"
@@ -12,7 +11,6 @@ import (
 	"resilver/cmd/internal/liveconfig"
 	"resilver/config"
 	"resilver/healing/rebuild"
-	"resilver/watchdog/admin"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
@@ -132,9 +130,6 @@ func errorRemedies(configured map[string]string) map[int]state.Remedy {
 // sidecar has saved still counts.
 func (s *Sidecar) buildHealGate() error {
 	s.healGate = liveconfig.NewHealGate(s.settings, s.files, s.opts.Logger)
+	s.localSettings = s.effectiveSettings
 	return nil
-}
-
-func (s *Sidecar) runHealGate(ctx context.Context) error {
-	return s.healGate.Run(ctx, func(ctx context.Context) admin.Doctor { return (&daemon{s}).runDoctor(ctx, false) })
 }

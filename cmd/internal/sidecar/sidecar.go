@@ -8,7 +8,7 @@
 // Start with sidecar.go and build.go, which list the components and their order. Then:
 //   - member.go, member_admin.go: membership of the cluster, which an arbiter has too
 //   - arbiter.go, arbiter_admin.go: a node without mysqld
-//   - healer.go, scan.go, datachecks.go, role.go, fence.go, virtualip.go, liveness.go, crash.go, replication.go,
+//   - healer.go, scan.go, datachecks.go, role.go, fence.go, virtualip.go, liveness.go, replication.go,
 //     logins.go, provision.go: wiring of the healing packages
 //   - settings.go: passes the effective configuration to the components
 //   - settings_cluster.go: the cluster-wide settings that `resilver config` shows and sets
@@ -104,6 +104,7 @@ type Sidecar struct {
 	// The local mysqld.
 	server       *mysql.Server
 	service      service.Service
+	systemd      *service.Systemd // nil unless that is the service manager
 	instance     mysqld.Instance
 	replication  *replication.Reconciler
 	recorder     *mysqld.Recorder
@@ -117,7 +118,7 @@ type Sidecar struct {
 	// Credentials.
 	secret                     *clustersecret.DataNode // nil outside containers
 	initialReplicationPassword secret.Secret           // read from mysql.replication.password_file at the start
-	refusedLogins              mysqld.RefusedLogins
+	refusedLogins              *mysqld.RefusedLogins
 	logins                     *logins.Tester
 
 	// The watchdog.
@@ -129,6 +130,7 @@ type Sidecar struct {
 
 	// Healing and cloning.
 	healGate          *liveconfig.HealGate
+	rebuilding        healing.Current
 	healer            *healing.Healer
 	healerResumed     atomic.Bool // the healer has resumed what an earlier process left unfinished
 	preflight         preflight.Options
@@ -149,15 +151,16 @@ type Sidecar struct {
 	checksums       *compare.Responder
 
 	// The replication role.
-	role           *role.Reconciler
-	confirmer      *role.Confirmer
-	dispatcher     *role.Dispatcher
-	roleHook       *role.Hook
-	restarts       *restart.Manager
-	externalSource external.Tracker
-	virtualIP      *vip.Manager          // nil without node.virtual_ip
-	serverExited   statedir.Reader[bool] // see virtualIPRole
-	shutdowns      singleflight.Group    // see prepareShutdown
+	role            *role.Reconciler
+	confirmer       *role.Confirmer
+	dispatcher      *role.Dispatcher
+	roleHook        *role.Hook
+	restarts        *restart.Manager
+	externalSource  *external.Source
+	externalTracker *external.Tracker
+	virtualIP       *vip.Manager          // nil without node.virtual_ip
+	serverExited    statedir.Reader[bool] // see virtualIPRole
+	shutdowns       singleflight.Group    // see prepareShutdown
 
 	// Failover.
 	leaseHolder          *fence.LeaseHolder
@@ -202,38 +205,48 @@ func newSidecar(cfg *config.Config, opts Options) (*Sidecar, error) {
 		metrics:    newMetrics(prometheus.NewRegistry(), cfg.Cluster.Name, opts.Version),
 	}
 	s.nodeMetrics = s.metrics.memberMetrics
-	s.localSettings = s.effectiveSettings
 
-	// A step can use the components of earlier steps directly, and those of later steps only in closures.
+	// A step may use only the components of earlier steps, even in a closure. A test in package archtest checks that.
 	return s, s.build(
+		// The cluster.
 		s.buildStateDir,
-		s.buildService,
-		s.buildServer,
-		s.buildReplication,
 		s.buildPeerPort,
 		s.buildRaft,
 		s.buildSettings,
 		s.buildHealGate,
 		s.buildGossip,
-		s.buildRefusedLogins,
-		s.buildSecret,
-		s.buildKeeper,
-		s.buildInstaller,
-		s.buildDonor,
+
+		// The local mysqld.
+		s.buildSystemd,
+		s.buildServer,
 		s.buildRecorder,
+		s.buildService,
+		s.buildRefusedLogins,
 		s.buildFence,
 		s.buildLossCounter,
 		s.buildDataless,
-		s.buildHealer,
-		s.buildLogins,
+		s.buildPreflight,
+		s.buildReplication,
+		s.buildDonor,
 		s.buildDataChecks,
-		s.buildScan,
-		s.buildVirtualIP,
+
+		// The role.
+		s.buildInstaller,
 		s.buildLiveness,
+		s.buildVirtualIP,
 		s.buildRole,
 		s.buildRestart,
-		s.buildLoop,
+
+		// Healing.
+		s.buildKeeper,
+		s.buildScan,
+		s.buildHealer,
+		s.buildLogins,
 		s.buildChecksums,
+
+		// The loop, and what reads its results.
+		s.buildLoop,
+		s.buildSecret,
 		s.buildEvents,
 		s.buildNotifier,
 	)
@@ -268,8 +281,8 @@ func (s *Sidecar) serve(ctx context.Context) error {
 		return err
 	}
 
-	if unit, ok := s.service.(*service.Systemd); ok {
-		if err := unit.Check(ctx); err != nil {
+	if s.systemd != nil {
+		if err := s.systemd.Check(ctx); err != nil {
 			s.opts.Logger.Warn("mysqld's systemd unit is not set up for rebuilds", "error", err)
 		}
 	}
@@ -294,22 +307,18 @@ func (s *Sidecar) backgroundTasks() []func(context.Context) error {
 	drills := watchdog.DrillScheduler{Starter: starter, Schedule: drillSchedule(s.currentConfig)}
 
 	tasks := []func(context.Context) error{
-		s.loop.Run,
+		func(ctx context.Context) error { return s.loop.Run(ctx, s.pollers()...) },
 		drills.Run,
 		s.newBackupScheduler(starter).Run,
 		s.newTestScheduler(starter).Run,
 		s.runKeeper,
 		s.newArchiver().Run,
-		s.runHealGate,
 		s.recorder.Run,
 		s.role.Run,
 		s.roleHook.Run,
 		s.leaseHolder.Run,
 		s.runLeaseVoter,
 		s.historyLoss.Run,
-		s.datalessTracker.Run,
-		s.runInstaller,
-		func(ctx context.Context) error { s.logins.RunCandidateTests(ctx, s.role.SetLogins); return nil },
 		s.commitMonitor.Run,
 		s.restarts.Run,
 		s.replication.Run,
@@ -317,6 +326,7 @@ func (s *Sidecar) backgroundTasks() []func(context.Context) error {
 		s.events.Run,
 		s.runNotifier,
 		s.contents.Run,
+		func(ctx context.Context) error { return s.healer.RunRetries(ctx, s.loop.Evaluate) },
 		s.healer.Housekeep,
 		s.healer.PruneNewest,
 		s.donor.CleanUp,

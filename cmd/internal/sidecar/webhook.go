@@ -73,7 +73,7 @@ func (s *member) fetchPeerLedgers(ctx context.Context) (ledgers []model.Notifica
 	var mu sync.Mutex
 	var requests sync.WaitGroup
 
-	for name := range s.peerAddresses() {
+	for name := range s.directory.PeerAddresses() {
 		if name == s.cfg.Node.Name {
 			continue
 		}

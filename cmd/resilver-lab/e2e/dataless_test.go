@@ -32,6 +32,8 @@ func (deadPeers) State(context.Context, string) (model.PeerState, error) {
 }
 func (deadPeers) Objects(context.Context, string) ([]string, error) { return nil, errors.New("dead") }
 
+var neverBusy = dataless.Access{Busy: func() bool { return false }}
+
 // tracker starts from what is stored, as a restarted sidecar does.
 func (d *datalessCase) tracker() *dataless.Tracker {
 	return dataless.New(dataless.Options{
@@ -45,7 +47,6 @@ func (d *datalessCase) tracker() *dataless.Tracker {
 		Members:          func() []string { return []string{"db1", "db2", "db3"} },
 		LastPrimaryGTIDs: func() string { return d.primary.Executed },
 		MayChange:        func(string) bool { return true },
-		Busy:             func() bool { return false },
 		Logger:           slog.New(slog.DiscardHandler),
 	})
 }
@@ -53,7 +54,7 @@ func (d *datalessCase) tracker() *dataless.Tracker {
 // classified lets a new tracker work on db2's present state, and returns its verdict.
 func (d *datalessCase) classified() model.DatalessGTIDs {
 	tracker := d.tracker()
-	must(d.T, tracker.Step(d.Context(), d.own.Observe(d.Context())))
+	must(d.T, tracker.Step(d.Context(), d.own.Observe(d.Context()), neverBusy))
 	return tracker.Current()
 }
 
@@ -113,9 +114,9 @@ func datalessNeverNamesData(t *testing.T, newCase func(*testing.T, string) *erra
 			t.Fatalf("the verdict on %s is %+v", d.lastOwnGTID(), first)
 		}
 		running := d.tracker()
-		must(t, running.Step(t.Context(), d.own.Observe(t.Context())))
+		must(t, running.Step(t.Context(), d.own.Observe(t.Context()), neverBusy))
 		purgeBinaryLogs(t, d.db2)
-		must(t, running.Step(t.Context(), d.own.Observe(t.Context())))
+		must(t, running.Step(t.Context(), d.own.Observe(t.Context()), neverBusy))
 		if got := d.classified(); got != first {
 			t.Fatalf("after a purge and a restart of the sidecar the verdict is %+v, want %+v", got, first)
 		}

@@ -166,7 +166,7 @@ func (n *fakeNode) InjectEmptyTransactions(_ context.Context, set string) error 
 	return nil
 }
 
-func (n *fakeNode) NextSource(context.Context, state.Observation, *model.PeerState, state.View) (mysql.SourceConfig, error) {
+func (n *fakeNode) SourceFor(context.Context, state.Observation, *model.PeerState, state.View, *mysql.SourceConfig) (mysql.SourceConfig, error) {
 	n.onLookup()
 	return n.found, n.nextSourceErr
 }

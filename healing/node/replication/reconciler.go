@@ -62,8 +62,11 @@ type Server interface {
 
 // Rejoiner is what a change of the source shares with a rebuild; see preflight.Options.
 type Rejoiner interface {
-	// NextSource returns the settings with which the observed server replicates from the given node.
-	NextSource(ctx context.Context, self state.Observation, source *model.PeerState, view state.View) (mysql.SourceConfig, error)
+	// SourceFor returns the settings with which the observed server replicates from the given node. removed is the
+	// result of [Reconciler.RemovedSettings].
+	SourceFor(
+		ctx context.Context, self state.Observation, source *model.PeerState, view state.View, removed *mysql.SourceConfig,
+	) (mysql.SourceConfig, error)
 	// WithPassword adds the replication credentials from resilver's configuration.
 	WithPassword(source mysql.SourceConfig) mysql.SourceConfig
 	// AddHiddenErrant adds the errant GTIDs that a comparison no longer finds, because the primary's sequence numbers

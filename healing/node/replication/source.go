@@ -44,7 +44,7 @@ func (r *Reconciler) PrepareRepoint(ctx context.Context, candidate string) error
 	if !obs.Reachable {
 		return errors.New("mysqld is unreachable: " + obs.Err)
 	}
-	config, err := r.opts.Rejoiner.NextSource(ctx, obs, &peer, r.opts.View())
+	config, err := r.opts.Rejoiner.SourceFor(ctx, obs, &peer, r.opts.View(), r.RemovedSettings())
 	if err != nil {
 		return err
 	}
@@ -140,7 +140,7 @@ func (r *Reconciler) replaceSource(ctx context.Context, p *plan) (Followed, erro
 
 	config, prepared := r.takePrepared(source.Observation.ServerUUID)
 	if !prepared {
-		if config, err = r.opts.Rejoiner.NextSource(ctx, *p.Server, &source.PeerState, r.opts.View()); err != nil {
+		if config, err = r.opts.Rejoiner.SourceFor(ctx, *p.Server, &source.PeerState, r.opts.View(), r.RemovedSettings()); err != nil {
 			return Followed{}, err
 		}
 		if p.Server, source, err = r.observeBoth(ctx, to.Node); err != nil { // the logins may have been slow

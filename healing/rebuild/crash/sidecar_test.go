@@ -80,7 +80,7 @@ func sidecarMain(stateDir, order string) error {
 
 	opts := preflightOptions(client, stateDir, recorder, log)
 	client.replication = newReconciler(client, &opts)
-	healer, err := healing.New(rebuildOptions(client, opts))
+	healer, err := healing.New(rebuildOptions(client, opts), &healing.Current{})
 	if err != nil {
 		return err
 	}
@@ -158,9 +158,6 @@ func rebuildOptions(client *rpcClient, opts preflight.Options) rebuild.Options {
 		VerifyStall:  time.Minute,
 		Failpoint:    client.failpoint,
 		LeaseTTL:     3 * time.Second,
-		Evaluate: func(context.Context, policy.RebuildRequest) (model.Decision, watchdog.RebuildPlan) {
-			return model.Decision{}, watchdog.RebuildPlan{} // the test starts every rebuild itself
-		},
 	}
 }
 

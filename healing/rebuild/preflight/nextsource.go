@@ -28,7 +28,14 @@ import (
 func (o *Options) NextSource(
 	ctx context.Context, self state.Observation, primary *model.PeerState, view state.View,
 ) (mysql.SourceConfig, error) {
-	return o.nextSource(ctx, self, primary, view, o.Server)
+	return o.SourceFor(ctx, self, primary, view, o.removedSettings())
+}
+
+// SourceFor is [Options.NextSource] for the caller that keeps the removed settings itself. removed may be nil.
+func (o *Options) SourceFor(
+	ctx context.Context, self state.Observation, primary *model.PeerState, view state.View, removed *mysql.SourceConfig,
+) (mysql.SourceConfig, error) {
+	return o.nextSource(ctx, self, primary, view, removed, o.Server)
 }
 
 // nextSource returns the configuration with which this node should replicate from primary. It tries the known
@@ -36,7 +43,8 @@ func (o *Options) NextSource(
 // the accounts that the sidecar could not test, for mysqld to try. It fails if there are no such accounts either.
 // [Options.NextSource] gives the order of the accounts.
 func (o *Options) nextSource(
-	ctx context.Context, self state.Observation, primary *model.PeerState, view state.View, tester mysqld.LoginTester,
+	ctx context.Context, self state.Observation, primary *model.PeerState, view state.View, removed *mysql.SourceConfig,
+	tester mysqld.LoginTester,
 ) (mysql.SourceConfig, error) {
 	if primary == nil || !primary.Observation.Reachable {
 		return mysql.SourceConfig{}, errors.New("cannot get the primary's address: the primary is unreachable")
@@ -61,7 +69,7 @@ func (o *Options) nextSource(
 
 	others := o.fetchReplicaAccounts(ctx, view, primary.Report.Node)
 	logins := o.candidateLogins(others)
-	if removed := o.removedSettings(); !hasSource && removed != nil {
+	if !hasSource && removed != nil {
 		var err error
 		if choice.source, err = withAddress(*removed, primary.Observation.Address); err != nil {
 			return choice.source, err

@@ -156,7 +156,7 @@ func TestUntestableAccountsAreLeftToMysqld(t *testing.T) {
 			}}}
 		for range 2 {
 			tries = 0
-			source, err := s.nextSource(t.Context(), state.Observation{Sources: make([]state.SourceStatus, 1)}, primary, view, cachingLoginTester{s})
+			source, err := s.nextSource(t.Context(), state.Observation{Sources: make([]state.SourceStatus, 1)}, primary, view, nil, cachingLoginTester{s})
 			var got []string
 			if err == nil {
 				got = []string{source.User}

@@ -83,7 +83,7 @@ func (o *Options) testReplicationLogin(
 	ctx context.Context, self state.Observation, candidate *model.PeerState, view state.View, tester mysqld.LoginTester,
 ) model.LoginResult {
 	recorder := &recordingLoginTester{tester: tester}
-	_, err := o.nextSource(ctx, self, candidate, view, recorder)
+	_, err := o.nextSource(ctx, self, candidate, view, o.removedSettings(), recorder)
 
 	// One accepted account is enough, and one that might be accepted is no cause for alarm.
 	bestFirst := []model.LoginOutcome{model.LoginOK, model.LoginUntested, model.LoginUnreachable, model.LoginRefused}

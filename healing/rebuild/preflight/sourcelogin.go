@@ -83,7 +83,7 @@ func (c *factCollector) sourceConfig() (source mysql.SourceConfig, err error) {
 	noPasswordReason := "mysqld has no readable replication password stored"
 	switch {
 	case c.provision || c.rejoin:
-		return c.checker.nextSource(c.ctx, c.facts.Self, c.facts.Primary, c.view, cachingLoginTester{c.checker})
+		return c.checker.nextSource(c.ctx, c.facts.Self, c.facts.Primary, c.view, c.checker.removedSettings(), cachingLoginTester{c.checker})
 	case !c.isDown():
 		source, err = c.checker.Server.SourceConfig(c.ctx)
 	case c.lastSeen.Source == nil:

@@ -16,13 +16,12 @@ import (
 	"resilver/healing/rebuild/journal"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
-	"resilver/watchdog/sys/retry"
 )
 
 const (
-	installPollInterval = time.Second
 	// provisionRetryInterval follows a refusal by a safety check, which is normal while the cluster forms.
 	provisionRetryInterval = 3 * time.Second
 	// The pause after a clone that failed doubles up to a limit, because every attempt loads the donor.
@@ -30,12 +29,8 @@ const (
 	maxCloneBackoff   = time.Hour
 )
 
-// Node is the running sidecar.
-type Node interface {
-	LastObservation() state.Observation
-	// Rebuild serves `resilver rebuild`.
-	Rebuild(ctx context.Context, req admin.RebuildRequest) (admin.RebuildResponse, error)
-}
+// Rebuild serves `resilver rebuild`.
+type Rebuild func(context.Context, admin.RebuildRequest) (admin.RebuildResponse, error)
 
 // Raft is this node's copy of the cluster's record.
 type Raft interface {
@@ -60,7 +55,7 @@ type Installer struct {
 	opts    Options
 	blocker atomic.Pointer[model.Guard] // the safety check that refused the latest request to provision
 
-	// Only the goroutine of Run uses these.
+	// Only the poller uses these.
 	notBefore   time.Time
 	backoff     time.Duration
 	cloning     bool // the last request was granted
@@ -70,26 +65,25 @@ type Installer struct {
 // New returns an Installer.
 func New(opts Options) *Installer { return &Installer{opts: opts, backoff: firstCloneBackoff} }
 
-// Run finishes what `resilver install` began, according to the phase that the command saved in
+// Poller returns the poller that finishes what `resilver install` began, according to the phase that the command saved in
 // state_dir. On an empty server that is to become a replica, it requests a clone. Once the node is a working primary or
-// replica, it clears the saved phase. It runs until ctx is cancelled, because an installation can be repeated without a
-// restart of the sidecar.
-func (p *Installer) Run(ctx context.Context, node Node) error {
-	for retry.Wait(ctx, installPollInterval) == nil {
+// replica, it clears the saved phase. It is always needed, because an installation can be repeated without a restart
+// of the sidecar.
+func (p *Installer) Poller(rebuild Rebuild) pass.Poller {
+	return func(ctx context.Context, r *pass.Result) {
 		phase := p.opts.Phase()
-		if phase != boot.PhaseFirstPrimary && phase != boot.PhaseProvisioning {
-			continue
+		if r.Rebuild != nil || phase != boot.PhaseFirstPrimary && phase != boot.PhaseProvisioning {
+			return
 		}
 
-		if p.isInstallationComplete(phase, node.LastObservation()) {
+		if p.isInstallationComplete(phase, r.Local) {
 			if err := boot.SaveFirstStart(p.opts.StateDir, boot.PhaseNone); err != nil {
 				p.opts.Logger.Warn("cannot record that the installation is complete", "error", err)
 			}
 		} else if phase == boot.PhaseProvisioning {
-			p.attempt(ctx, node)
+			p.attempt(ctx, r.Local, rebuild)
 		}
 	}
-	return nil
 }
 
 // isInstallationComplete reports whether a newly installed node has become a replica or the primary. It does not matter
@@ -123,7 +117,7 @@ func (p *Installer) hasUnfinishedRebuild() bool {
 
 // attempt requests a clone that turns this node's empty server into a replica. It does nothing if a rebuild is running,
 // if the cluster or mysqld is not ready, or if the backoff has not elapsed.
-func (p *Installer) attempt(ctx context.Context, node Node) {
+func (p *Installer) attempt(ctx context.Context, obs state.Observation, rebuild Rebuild) {
 	if p.hasUnfinishedRebuild() {
 		return
 	}
@@ -135,12 +129,12 @@ func (p *Installer) attempt(ctx context.Context, node Node) {
 
 	cluster := p.opts.Raft.State()
 	clusterReady := cluster.Quorum && cluster.Primary != nil && cluster.ActiveLease() == nil
-	if !clusterReady || !node.LastObservation().Reachable || time.Now().Before(p.notBefore) {
+	if !clusterReady || !obs.Reachable || time.Now().Before(p.notBefore) {
 		return
 	}
 
 	request := admin.RebuildRequest{Provision: true, Trigger: state.TriggerManual, By: policy.ByInstallation}
-	_, err := node.Rebuild(ctx, request)
+	_, err := rebuild(ctx, request)
 	if err == nil {
 		p.cloning = true
 		return

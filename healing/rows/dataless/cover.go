@@ -20,7 +20,7 @@ const (
 // injectEmptyOnPrimary commits an empty transaction for each errant GTID of the other nodes that changes no data. The
 // empty transactions replicate, so no node will ever request the originals. It does nothing unless this node is the
 // writable primary. It also does nothing while commits are stuck waiting for a semi-sync acknowledgement.
-func (t *Tracker) injectEmptyOnPrimary(ctx context.Context, obs state.Observation, view state.View) error {
+func (t *Tracker) injectEmptyOnPrimary(ctx context.Context, obs state.Observation, view state.View, access Access) error {
 	// Under load some commits always wait for a moment. They are stuck if none is acknowledged.
 	stuck := obs.SemiSync.Waiting > 0 && obs.SemiSync.Acknowledged == t.acknowledged
 	t.acknowledged = obs.SemiSync.Acknowledged
@@ -30,7 +30,7 @@ func (t *Tracker) injectEmptyOnPrimary(ctx context.Context, obs state.Observatio
 
 	var errs []error
 	for _, node := range t.nodesToInjectFor(obs, view, view.Names()...) {
-		errs = append(errs, t.injectEmptyFor(ctx, node, func(_ context.Context, here, _ state.Observation) (bool, error) {
+		errs = append(errs, t.injectEmptyFor(ctx, access, node, func(_ context.Context, here, _ state.Observation) (bool, error) {
 			return t.isWritablePrimary(here), nil
 		}))
 	}
@@ -51,11 +51,11 @@ func (t *Tracker) isWritablePrimary(obs state.Observation) bool {
 // transactions later, when it rejoins as a replica. If it committed them now, they would follow its errant transactions
 // and prevent their rollback. If the server has crashed, they would also hide that crash from the check that reads the
 // binary log.
-func (t *Tracker) injectEmptyOnReplica(ctx context.Context, obs state.Observation, view state.View) error {
+func (t *Tracker) injectEmptyOnReplica(ctx context.Context, obs state.Observation, view state.View, access Access) error {
 	if len(obs.Sources) == 0 || view.Primary.ChangeInProgress() || len(t.nodesToInjectFor(obs, view, view.Primary.Node)) == 0 {
 		return nil
 	}
-	return t.injectEmptyFor(ctx, view.Primary.Node, func(ctx context.Context, here, primary state.Observation) (bool, error) {
+	return t.injectEmptyFor(ctx, access, view.Primary.Node, func(ctx context.Context, here, primary state.Observation) (bool, error) {
 		if len(here.Sources) == 0 || here.Writable() || !primary.Writable() {
 			return false, nil
 		}
@@ -96,7 +96,7 @@ func (t *Tracker) nodesToInjectFor(obs state.Observation, view state.View, nodes
 // on this server. Right before the commit, it calls mayCommit with the state of this server (here) and of that node
 // (there). It commits nothing if mayCommit returns false. If nothing was committed, the next attempt is postponed by
 // injectRetry.
-func (t *Tracker) injectEmptyFor(ctx context.Context, node string, mayCommit func(ctx context.Context, here, there state.Observation) (bool, error)) error {
+func (t *Tracker) injectEmptyFor(ctx context.Context, access Access, node string, mayCommit func(ctx context.Context, here, there state.Observation) (bool, error)) error {
 	ctx, cancel := context.WithTimeout(ctx, injectTimeout)
 	defer cancel()
 	injected := false
@@ -116,9 +116,9 @@ func (t *Tracker) injectEmptyFor(ctx context.Context, node string, mayCommit fun
 		return nil
 	}
 
-	return t.opts.Exclusively(ctx, func(ctx context.Context) error {
+	return access.Exclusively(ctx, func(ctx context.Context) error {
 		here := t.opts.Server.Observe(ctx)
-		if !here.Reachable || here.ServerUUID == there.ServerUUID || t.opts.Busy() {
+		if !here.Reachable || here.ServerUUID == there.ServerUUID || access.Busy() {
 			return nil
 		}
 		if ok, err := mayCommit(ctx, here, there); err != nil || !ok {

@@ -89,14 +89,16 @@ func TestWhenGTIDsAreCovered(t *testing.T) {
 			tracker := New(Options{
 				Node: "db1", Files: &statedir.Dir{Path: t.TempDir()}, Server: fakeServer{c: c}, Peers: fakePeers{c: c}, View: c.view,
 				MayChange: func(node string) bool { return node != c.paused },
-				Busy:      func() bool { return false },
+				Logger:    slog.New(slog.DiscardHandler),
+			})
+			access := Access{
+				Busy: func() bool { return false },
 				Exclusively: func(ctx context.Context, do func(context.Context) error) error {
 					c.waiting()
 					return do(ctx)
 				},
-				Logger: slog.New(slog.DiscardHandler),
-			})
-			if err := tracker.Step(t.Context(), c.here); err != nil || c.covered != test.want {
+			}
+			if err := tracker.Step(t.Context(), c.here, access); err != nil || c.covered != test.want {
 				t.Errorf("covered %q, %v; want %q", c.covered, err, test.want)
 			}
 		})

@@ -19,6 +19,7 @@ import (
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/rowlog"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
 )
@@ -51,25 +52,28 @@ type Options struct {
 	LastPrimaryGTIDs func() string
 	// MayChange reports whether resilver may act on a node: it is in mode heal, and the node is not paused.
 	MayChange func(node string) bool
+	Logger    *slog.Logger
+}
+
+// Access says when a Tracker may work on the server. Both fields are required.
+type Access struct {
 	// Busy reports whether a rebuild or a row repair is working on this node's server.
 	Busy func() bool
 	// Exclusively runs do while no step of a switchover or failover runs on this node.
 	Exclusively func(ctx context.Context, do func(context.Context) error) error
-	Logger      *slog.Logger
 }
 
 // Tracker finds the local server's errant GTIDs that change no data. On MySQL it also commits empty transactions for
 // such GTIDs of other nodes.
 type Tracker struct {
-	opts     Options
-	observed chan state.Observation
-	verdict  *statedir.File[verdict] // not checked for validity; see Current
+	opts    Options
+	verdict *statedir.File[verdict] // not checked for validity; see Current
 
 	mu        sync.Mutex
 	checkedAt time.Time // when the verdict was last found to apply
 	purged    purgedGTIDs
 
-	// Only Run uses these.
+	// Only Step uses these.
 	compared     comparison // the last one that needs no repetition
 	rejected     rejection
 	acknowledged int // semi-sync commits at the previous observation
@@ -84,31 +88,15 @@ const peerTimeout = time.Second
 // stored one.
 func New(opts Options) *Tracker {
 	file := statedir.Open[verdict](opts.Files, statedir.DatalessFile)
-	return &Tracker{opts: opts, observed: make(chan state.Observation, 1), verdict: file}
+	return &Tracker{opts: opts, verdict: file}
 }
 
-// Notify hands the latest observation of the local mysqld to [Tracker.Run], and never blocks. Only one goroutine may
-// call it.
-func (t *Tracker) Notify(obs state.Observation) {
-	select {
-	case <-t.observed: // drop an outdated one that Run has not taken yet
-	default:
-	}
-	t.observed <- obs
-}
-
-// Run calls [Tracker.Step] for each observation of the local mysqld that [Tracker.Notify] hands over, until ctx is
-// cancelled.
-func (t *Tracker) Run(ctx context.Context) error {
+// Poller returns the poller that calls [Tracker.Step] with the probe of each pass.
+func (t *Tracker) Poller(access Access) pass.Poller {
 	logged := ""
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case obs := <-t.observed:
-			if err := t.Step(ctx, obs); err != nil && ctx.Err() == nil && quote.Changed(&logged, err.Error()) {
-				t.opts.Logger.Info("could not check errant GTIDs or inject empty transactions for them; will retry", "error", err)
-			}
+	return func(ctx context.Context, r *pass.Result) {
+		if err := t.Step(ctx, r.Local, access); err != nil && ctx.Err() == nil && quote.Changed(&logged, err.Error()) {
+			t.opts.Logger.Info("could not check errant GTIDs or inject empty transactions for them; will retry", "error", err)
 		}
 	}
 }
@@ -116,22 +104,22 @@ func (t *Tracker) Run(ctx context.Context) error {
 // Step updates the stored list of errant GTIDs that change no data, given one observation of the local mysqld. It first
 // drops the list if it is outdated. On a replica, it then checks any new errant GTIDs, and lists them if they change no
 // data. On MySQL, it finally commits empty transactions for the GTIDs in other nodes' lists. It must not be called
-// concurrently with Run.
-func (t *Tracker) Step(ctx context.Context, obs state.Observation) error {
+// concurrently.
+func (t *Tracker) Step(ctx context.Context, obs state.Observation, access Access) error {
 	view := t.opts.View()
-	if !obs.Reachable || view.Primary == nil || t.opts.Busy() {
+	if !obs.Reachable || view.Primary == nil || access.Busy() {
 		return nil
 	}
 	if err := t.revalidate(ctx, obs, view); err != nil {
 		return err
 	}
 	if view.Primary.Node == t.opts.Node {
-		return t.injectEmptyOnPrimary(ctx, obs, view)
+		return t.injectEmptyOnPrimary(ctx, obs, view, access)
 	}
 	if err := t.classify(ctx, obs, view); err != nil {
 		return err
 	}
-	return t.injectEmptyOnReplica(ctx, obs, view)
+	return t.injectEmptyOnReplica(ctx, obs, view, access)
 }
 
 // peerState requests another node's current state.

@@ -16,9 +16,7 @@ type ErrantDetectorOptions struct {
 	Interval func() time.Duration // between checks while nothing changes; 0: none
 	DataID   func() string        // changes when a rebuild replaces the data
 	Files    *statedir.Dir
-	// Find returns the transactions that this node has and its primary lacks. known is its previous result.
-	Find   func(ctx context.Context, v state.View, known model.ErrantTransactions) (model.ErrantTransactions, error)
-	Logger *slog.Logger
+	Logger   *slog.Logger
 }
 
 // ErrantDetector finds the errant transactions of a replica whose replication works. It checks when the source changes,
@@ -54,22 +52,27 @@ const (
 	errantRecheckInterval = time.Minute     // after errant transactions were found, or the check failed
 )
 
-// Poll checks for errant transactions if that is due.
-func (d *ErrantDetector) Poll(ctx context.Context, r *pass.Result) {
-	if time.Since(d.polledAt) < topologyPollInterval {
-		return
+// FindErrant returns the transactions that this node has and its primary lacks. known is its previous result.
+type FindErrant func(ctx context.Context, v state.View, known model.ErrantTransactions) (model.ErrantTransactions, error)
+
+// Poller returns the poller that checks for errant transactions when that is due.
+func (d *ErrantDetector) Poller(find FindErrant) pass.Poller {
+	return func(ctx context.Context, r *pass.Result) {
+		if time.Since(d.polledAt) < topologyPollInterval {
+			return
+		}
+		if err := d.check(ctx, r, find); err != nil && ctx.Err() == nil {
+			d.opts.Logger.Debug("cannot check for errant transactions", "error", err)
+		}
+		d.polledAt = time.Now()
 	}
-	if err := d.check(ctx, r); err != nil && ctx.Err() == nil {
-		d.opts.Logger.Debug("cannot check for errant transactions", "error", err)
-	}
-	d.polledAt = time.Now()
 }
 
 // check searches for this replica's errant transactions if a search is needed, and stores the result. A search is
 // needed when the datadir, the source or the primary has changed, or the periodic check is due. It is also needed when
 // this server has written a new GTID of its own, and no errant transactions are known yet. On the primary, check only
 // clears the stored result.
-func (d *ErrantDetector) check(ctx context.Context, r *pass.Result) error {
+func (d *ErrantDetector) check(ctx context.Context, r *pass.Result, find FindErrant) error {
 	obs, role := &r.Local, r.Role()
 	if role.Role == state.RolePrimary {
 		d.Reset()
@@ -100,7 +103,7 @@ func (d *ErrantDetector) check(ctx context.Context, r *pass.Result) error {
 	if topology != d.checkedTopology {
 		known = model.ErrantTransactions{}
 	}
-	found, err := d.opts.Find(ctx, r.View, known)
+	found, err := find(ctx, r.View, known)
 	d.checkedTopology = topology
 
 	d.nextCheck = time.Time{}

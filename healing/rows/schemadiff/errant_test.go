@@ -46,17 +46,17 @@ func TestErrantCheckFrequency(t *testing.T) {
 		var has model.ErrantTransactions
 		var fails error
 		running := state.ThreadStatus{Running: state.ThreadRunning}
-		s := NewErrantDetector(ErrantDetectorOptions{Interval: func() time.Duration { return time.Hour }, DataID: func() string { return "d" }, Files: testFiles(t.TempDir()), Logger: slog.New(slog.DiscardHandler),
-			Find: func(context.Context, state.View, model.ErrantTransactions) (model.ErrantTransactions, error) {
-				cluster.mu.Lock()
-				defer cluster.mu.Unlock()
-				looks++
-				return has, fails
-			}})
+		s := NewErrantDetector(ErrantDetectorOptions{Interval: func() time.Duration { return time.Hour }, DataID: func() string { return "d" }, Files: testFiles(t.TempDir()), Logger: slog.New(slog.DiscardHandler)})
+		poll := s.Poller(func(context.Context, state.View, model.ErrantTransactions) (model.ErrantTransactions, error) {
+			cluster.mu.Lock()
+			defer cluster.mu.Unlock()
+			looks++
+			return has, fails
+		})
 		go func() {
 			for retry.Wait(t.Context(), time.Second) == nil {
 				view := cluster.View()
-				s.Poll(t.Context(), resultOf(view, state.Observation{Sources: []state.SourceStatus{{UUID: view.Nodes["db2"].SourceUUID, Receiver: running, Applier: running}}}))
+				poll(t.Context(), resultOf(view, state.Observation{Sources: []state.SourceStatus{{UUID: view.Nodes["db2"].SourceUUID, Receiver: running, Applier: running}}}))
 			}
 		}()
 		for _, c := range []struct {
@@ -98,18 +98,18 @@ func TestLocalWriteIsCheckedAtOnce(t *testing.T) {
 		Interval: func() time.Duration { return time.Hour },
 		DataID:   func() string { return "data" },
 		Files:    testFiles(t.TempDir()),
-		Find: func(context.Context, state.View, model.ErrantTransactions) (model.ErrantTransactions, error) {
-			checks++
-			return model.ErrantTransactions{}, nil
-		},
 	})
+	find := func(context.Context, state.View, model.ErrantTransactions) (model.ErrantTransactions, error) {
+		checks++
+		return model.ErrantTransactions{}, nil
+	}
 
 	for _, step := range []struct {
 		executed string
 		checks   int
 	}{{"db1:1-5", 1}, {"db1:1-9", 1}, {"db1:1-9,db2:1", 2}, {"db1:1-12,db2:1", 2}} {
 		obs.Executed = modeltest.GTIDs(step.executed)
-		if err := detector.check(t.Context(), resultOf((&changingCluster{primary: "db1"}).View(), obs)); err != nil || checks != step.checks {
+		if err := detector.check(t.Context(), resultOf((&changingCluster{primary: "db1"}).View(), obs), find); err != nil || checks != step.checks {
 			t.Errorf("at %s: %d checks, want %d: %v", step.executed, checks, step.checks, err)
 		}
 	}

@@ -43,8 +43,6 @@ type Consensus interface {
 
 // Options configures a [Tracker]. All fields are required.
 type Options struct {
-	Node      string
-	Files     *statedir.Dir
 	Server    Server
 	Consensus Consensus
 	View      func() state.View
@@ -56,46 +54,46 @@ type Options struct {
 	Logger       *slog.Logger
 }
 
-// Tracker follows this node's external source. The zero value knows of none, so that the server's client can refer
-// to it before [Tracker.Init].
+// Source is the tracked channel from outside the cluster. It exists before the [Tracker], because every probe of mysqld
+// needs it.
+type Source struct {
+	node    string
+	primary func() *state.PrimaryRecord
+	file    *statedir.File[Channel]
+}
+
+// OpenSource loads the channel that an earlier sidecar process of the named node has saved. primary returns the
+// primary record.
+func OpenSource(node string, files *statedir.Dir, primary func() *state.PrimaryRecord) *Source {
+	return &Source{node: node, primary: primary, file: statedir.Open[Channel](files, statedir.ExternalSourceFile)}
+}
+
+// current returns the tracked channel, or the zero Channel if there is none.
+func (s *Source) current() Channel { return s.file.Get() }
+
+// FeedsPrimary reports whether src is the tracked channel from outside the cluster, and no other node has replaced this
+// one as the primary.
+func (s *Source) FeedsPrimary(src *state.SourceStatus) bool {
+	return s.current().matches(src) && !s.otherNodeIsPrimary(s.primary())
+}
+
+// otherNodeIsPrimary reports whether the primary record in Raft names a node other than this one.
+func (s *Source) otherNodeIsPrimary(record *state.PrimaryRecord) bool {
+	return record != nil && record.Node != s.node
+}
+
+// Tracker keeps a [Source] up to date.
 type Tracker struct {
+	*Source
 	opts       Options
 	lastLogged string // belongs to Poll
 
 	mu        sync.Mutex
-	file      *statedir.File[Channel] // nil before Init
 	condition state.Condition
 }
 
-// Init sets the Tracker's options, and loads the channel that an earlier sidecar process has saved.
-func (t *Tracker) Init(opts Options) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-
-	t.opts = opts
-	t.file = statedir.Open[Channel](opts.Files, statedir.ExternalSourceFile)
-}
-
-// current returns the tracked replication channel from outside the cluster, or the zero Channel if there is none.
-func (t *Tracker) current() Channel {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.file == nil {
-		return Channel{}
-	}
-	return t.file.Get()
-}
-
-// FeedsPrimary reports whether src is the tracked channel from outside the cluster, and no other node has replaced this
-// one as the primary.
-func (t *Tracker) FeedsPrimary(src *state.SourceStatus) bool {
-	return t.current().matches(src) && !t.otherNodeIsPrimary(t.opts.Consensus.Primary())
-}
-
-// otherNodeIsPrimary reports whether the primary record in Raft names a node other than this one.
-func (t *Tracker) otherNodeIsPrimary(record *state.PrimaryRecord) bool {
-	return record != nil && record.Node != t.opts.Node
-}
+// NewTracker returns the Tracker of source.
+func NewTracker(source *Source, opts Options) *Tracker { return &Tracker{Source: source, opts: opts} }
 
 // Conditions returns the stored condition that describes the replication channel from outside the cluster, for the
 // node's status. It returns nil if there is nothing to report.
@@ -255,7 +253,7 @@ func (t *Tracker) detach(ctx context.Context) error {
 // resilver is in observe mode or paused on this node.
 func (t *Tracker) mayDetach() bool {
 	consensus := t.opts.Consensus.State()
-	handsOff := t.opts.ObserveOnly() || consensus.PausedOn(t.opts.Node)
+	handsOff := t.opts.ObserveOnly() || consensus.PausedOn(t.node)
 	return t.otherNodeIsPrimary(consensus.Primary) && (consensus.Primary.PromotedByResilver() || !handsOff)
 }
 

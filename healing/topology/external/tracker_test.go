@@ -21,10 +21,11 @@ type fakeNode struct {
 	view        state.View
 	quorumErr   error
 	observeOnly bool
+	files       *statedir.Dir
 }
 
 func newFakeNode(t *testing.T) *fakeNode {
-	n := &fakeNode{Tracker: &Tracker{}, view: state.View{Nodes: map[string]state.NodeView{}}}
+	n := &fakeNode{view: state.View{Nodes: map[string]state.NodeView{}}}
 	n.consensus.Primary = &state.PrimaryRecord{Node: "db1"}
 	n.obs = state.Observation{
 		Reachable: true,
@@ -33,9 +34,8 @@ func newFakeNode(t *testing.T) *fakeNode {
 	}
 	n.setThreads(state.ThreadRunning)
 
-	n.Init(Options{
-		Node:         "db1",
-		Files:        &statedir.Dir{Path: t.TempDir(), Logger: slog.New(slog.DiscardHandler)},
+	n.files = &statedir.Dir{Path: t.TempDir(), Logger: slog.New(slog.DiscardHandler)}
+	n.Tracker = NewTracker(OpenSource("db1", n.files, n.Primary), Options{
 		Server:       n,
 		Consensus:    n,
 		View:         func() state.View { return n.view },
@@ -70,10 +70,8 @@ func (n *fakeNode) setThreads(running state.Thread) {
 }
 
 func (n *fakeNode) restartSidecar() {
-	opts := n.opts
-	opts.Files = &statedir.Dir{Path: opts.Files.Path, Logger: opts.Logger}
-	n.Tracker = &Tracker{}
-	n.Init(opts)
+	n.files = &statedir.Dir{Path: n.files.Path, Logger: n.opts.Logger}
+	n.Tracker = NewTracker(OpenSource("db1", n.files, n.Primary), n.opts)
 }
 
 // expectCondition lets the tracker handle two observations, and requires this condition. It ignores the tracker's
@@ -187,7 +185,7 @@ func TestRestartKeepsTheChannelAsItWas(t *testing.T) {
 
 func TestChannelStaysUnlessItsRemovalIsSafe(t *testing.T) {
 	for name, change := range map[string]func(*fakeNode){
-		"the position cannot be saved": func(n *fakeNode) { n.opts.Files.Path = n.file.Path() },
+		"the position cannot be saved": func(n *fakeNode) { n.files.Path = n.file.Path() },
 		"the record may be outdated":   func(n *fakeNode) { n.quorumErr = model.ErrNoQuorum },
 		"observe mode":                 func(n *fakeNode) { n.observeOnly = true },
 		"a pause":                      func(n *fakeNode) { n.consensus.Pauses = []model.Pause{{}} },

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
-	"resilver/watchdog/sys/retry"
 )
 
 // This file tests in advance whether this node could replicate from each replica, so that neither a failover nor its
@@ -27,14 +27,14 @@ type candidateLogin struct {
 	due     time.Time // when the next test is due
 }
 
-// RunCandidateTests periodically tests whether this node can log in to each replica that a failover might promote,
-// until ctx is cancelled. It passes the outcomes to report. Package role uses them to rank those replicas.
-func (t *Tester) RunCandidateTests(ctx context.Context, report func(map[string]model.LoginOutcome)) {
+// CandidatePoller returns the poller that periodically tests whether this node can log in to each replica that a
+// failover might promote. It passes the outcomes to report. Package role uses them to rank those replicas.
+func (t *Tester) CandidatePoller(report func(map[string]model.LoginOutcome)) pass.Poller {
 	latest := map[string]candidateLogin{}
-	for retry.Wait(ctx, retry.UntilNextTick(time.Second)) == nil {
-		view := t.Gossip.View()
+	return func(ctx context.Context, r *pass.Result) {
+		view := r.View
 		if view.Primary.ChangeInProgress() {
-			continue // the ranking should not change during a failover
+			return // the ranking should not change during a failover
 		}
 
 		outcomes := map[string]model.LoginOutcome{}

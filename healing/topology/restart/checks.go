@@ -114,7 +114,7 @@ func (m *Manager) findOutdated(ctx context.Context, cluster model.ConsensusState
 		if node != cluster.Leader && (cluster.Primary == nil || node != cluster.Primary.Node) {
 			continue
 		}
-		if _, err := m.opts.PeerPosition(ctx, node); errors.Is(err, model.ErrOlderRelease) {
+		if _, err := m.positionOf(ctx, node); errors.Is(err, model.ErrOlderRelease) {
 			return node
 		}
 	}

@@ -235,7 +235,7 @@ func (m *Manager) awaitPrimaryPosition(ctx context.Context) error {
 
 		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		position, err = m.opts.PeerPosition(ctx, record.Node)
+		position, err = m.positionOf(ctx, record.Node)
 		return err == nil, err
 	})
 	if err != nil {

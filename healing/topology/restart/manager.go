@@ -187,6 +187,14 @@ func (m *Manager) checkMayWait() error { return cmp.Or(m.checkNotCancelled(), m.
 // Position returns the GTID position of everything that this node's server has committed.
 func (m *Manager) Position(ctx context.Context) (string, error) { return m.opts.Server.Position(ctx) }
 
+// positionOf returns the [Manager.Position] of any node.
+func (m *Manager) positionOf(ctx context.Context, node string) (string, error) {
+	if node == m.opts.Node {
+		return m.Position(ctx)
+	}
+	return m.opts.PeerPosition(ctx, node)
+}
+
 // CheckRestart runs the safety checks for a restart of this node's mysqld, and changes nothing.
 func (m *Manager) CheckRestart(ctx context.Context, req model.RestartRequest) (model.RestartCheck, error) {
 	unlock, err := m.lockChecks(ctx)

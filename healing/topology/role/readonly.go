@@ -9,6 +9,7 @@ import (
 
 	"resilver/config"
 	"resilver/watchdog/model"
+	"resilver/watchdog/pass"
 	"resilver/watchdog/policy"
 	"resilver/watchdog/state"
 )
@@ -21,21 +22,11 @@ const (
 	enforceTimeout = time.Minute
 )
 
-// ProbeLoop is what a ReadOnlyEnforcer uses of watchdog.Loop.
-type ProbeLoop interface {
-	State() state.State
-	Reassess(ctx context.Context) (state.Observation, state.State)
-	RecordReadOnly(before state.Observation)
-	IgnoresProbes() bool
-	TriggerProbe()
-}
-
 // ReadOnlyEnforcer sets this node's server read-only if it is writable while another node is the
 // primary. That happens to a former primary that restarts writable, and to a replica on which someone
 // has turned read_only off. All exported fields are required.
 type ReadOnlyEnforcer struct {
 	Node      string
-	Loop      ProbeLoop
 	Consensus ConsensusReader
 	Policy    func() policy.Policy
 	View      func() state.View
@@ -54,7 +45,7 @@ type ReadOnlyEnforcer struct {
 
 	Logger *slog.Logger
 
-	// The loop calls FormerPrimaryCondition with its own lock held, so Loop must not be called with mu held.
+	// The loop calls FormerPrimaryCondition with its own lock held, so the loop must not be called with mu held.
 	mu              sync.Mutex
 	writableProbes  int    // consecutive probes that found a writable former primary
 	lastError       string // why the last attempt left the former primary writable
@@ -65,9 +56,9 @@ type ReadOnlyEnforcer struct {
 // Enforce sets the server read-only if it is writable while another node is the primary, as far as the policy allows.
 // It is called after each probe. Setting read_only may have to wait for a transaction or a lock, so that runs in the
 // background. If it fails, the next call tries again.
-func (e *ReadOnlyEnforcer) Enforce(ctx context.Context, tasks *sync.WaitGroup) {
-	e.enforceOnFormerPrimary(ctx, tasks)
-	e.enforceOnReplica(ctx, tasks)
+func (e *ReadOnlyEnforcer) Enforce(ctx context.Context, tasks *sync.WaitGroup, loop pass.Loop) {
+	e.enforceOnFormerPrimary(ctx, tasks, loop)
+	e.enforceOnReplica(ctx, tasks, loop)
 }
 
 // FormerPrimaryCondition returns the condition that tells operators what will happen to a writable former primary.
@@ -95,9 +86,9 @@ func (e *ReadOnlyEnforcer) enabledForFormerPrimary() bool {
 // enforceOnFormerPrimary starts a background task that sets a former primary read-only, once formerPrimaryProbes
 // consecutive probes have found it writable. If the policy forbids that, it only logs a warning. It does nothing during
 // a rebuild.
-func (e *ReadOnlyEnforcer) enforceOnFormerPrimary(ctx context.Context, tasks *sync.WaitGroup) {
+func (e *ReadOnlyEnforcer) enforceOnFormerPrimary(ctx context.Context, tasks *sync.WaitGroup, loop pass.Loop) {
 	rebuilding := e.Rebuild().ChangesServer()
-	current := e.Loop.State()
+	current := loop.State()
 	enabled := e.enabledForFormerPrimary()
 
 	e.mu.Lock()
@@ -123,7 +114,7 @@ func (e *ReadOnlyEnforcer) enforceOnFormerPrimary(ctx context.Context, tasks *sy
 
 	e.formerInFlight = true
 	tasks.Go(func() {
-		err := e.setFormerPrimaryReadOnly(ctx)
+		err := e.setFormerPrimaryReadOnly(ctx, loop)
 
 		e.mu.Lock()
 		defer e.mu.Unlock()
@@ -140,14 +131,14 @@ func (e *ReadOnlyEnforcer) enforceOnFormerPrimary(ctx context.Context, tasks *sy
 // setFormerPrimaryReadOnly sets the server read-only if it is still a writable former primary. To be sure of that, it
 // first brings the primary record up to date and probes the server again: a sidecar that has just started may still
 // have an older primary on record.
-func (e *ReadOnlyEnforcer) setFormerPrimaryReadOnly(ctx context.Context) error {
+func (e *ReadOnlyEnforcer) setFormerPrimaryReadOnly(ctx context.Context, loop pass.Loop) error {
 	ctx, cancel := context.WithTimeout(ctx, enforceTimeout)
 	defer cancel()
 
 	if err := e.Consensus.ReadBarrier(ctx); err != nil {
 		return fmt.Errorf("confirm the primary with the cluster: %w", err)
 	}
-	obs, current := e.Loop.Reassess(ctx)
+	obs, current := loop.Reassess(ctx)
 	primary := current.Find(state.NeedsReadOnly).Node
 	if primary == "" {
 		return nil
@@ -159,7 +150,7 @@ func (e *ReadOnlyEnforcer) setFormerPrimaryReadOnly(ctx context.Context) error {
 	if err := e.SetReadOnly(ctx, obs.MadeWritable || originUnknown); err != nil {
 		return err
 	}
-	e.Loop.RecordReadOnly(obs)
+	loop.RecordReadOnly(obs)
 	e.Logger.Warn("set the former primary read-only after it became writable again", "primary", primary)
 	return nil
 }

@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"sync"
 
+	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
 )
 
 // enforceOnReplica starts a background task that sets a writable replica read-only, if conflictingPrimary allows that
 // and no such task is running.
-func (e *ReadOnlyEnforcer) enforceOnReplica(ctx context.Context, tasks *sync.WaitGroup) {
-	if e.conflictingPrimary(e.Loop.State()) == nil {
+func (e *ReadOnlyEnforcer) enforceOnReplica(ctx context.Context, tasks *sync.WaitGroup, loop pass.Loop) {
+	if e.conflictingPrimary(loop, loop.State()) == nil {
 		return
 	}
 
@@ -24,7 +25,7 @@ func (e *ReadOnlyEnforcer) enforceOnReplica(ctx context.Context, tasks *sync.Wai
 
 	e.replicaInFlight = true
 	tasks.Go(func() {
-		if err := e.setReplicaReadOnly(ctx); err != nil {
+		if err := e.setReplicaReadOnly(ctx, loop); err != nil {
 			e.Logger.Warn("replica is writable and could not be set read-only yet", "error", err)
 		}
 
@@ -37,7 +38,7 @@ func (e *ReadOnlyEnforcer) enforceOnReplica(ctx context.Context, tasks *sync.Wai
 // conflictingPrimary decides whether this node is a writable replica that resilver may set read-only. If so, it returns
 // the primary record, and otherwise nil. People and other tools promote a replica by making it writable. So resilver
 // interferes only while another node holds the primary lease and is writable.
-func (e *ReadOnlyEnforcer) conflictingPrimary(current state.State) *state.PrimaryRecord {
+func (e *ReadOnlyEnforcer) conflictingPrimary(loop pass.Loop, current state.State) *state.PrimaryRecord {
 	if !current.Has(state.WritableReplica) {
 		return nil
 	}
@@ -58,7 +59,7 @@ func (e *ReadOnlyEnforcer) conflictingPrimary(current state.State) *state.Primar
 	}
 
 	outOfService := rebuild != nil && rebuild.OutOfService()
-	if e.Loop.IgnoresProbes() || outOfService {
+	if loop.IgnoresProbes() || outOfService {
 		return nil
 	}
 	return primary
@@ -67,14 +68,14 @@ func (e *ReadOnlyEnforcer) conflictingPrimary(current state.State) *state.Primar
 // setReplicaReadOnly sets this writable replica read-only, unless fresh information shows that it should stay as it is.
 // It first confirms the primary record and the pauses with a quorum, asks the primary's sidecar whether the primary is
 // writable, and probes the local server again.
-func (e *ReadOnlyEnforcer) setReplicaReadOnly(ctx context.Context) error {
+func (e *ReadOnlyEnforcer) setReplicaReadOnly(ctx context.Context, loop pass.Loop) error {
 	ctx, cancel := context.WithTimeout(ctx, enforceTimeout)
 	defer cancel()
 
 	if err := e.Consensus.ReadBarrier(ctx); err != nil {
 		return err
 	}
-	primary := e.conflictingPrimary(e.Loop.State())
+	primary := e.conflictingPrimary(loop, loop.State())
 	if primary == nil {
 		return nil
 	}
@@ -85,8 +86,8 @@ func (e *ReadOnlyEnforcer) setReplicaReadOnly(ctx context.Context) error {
 
 	changed := false
 	err = e.Exclusively(ctx, func(stepCtx context.Context) error {
-		_, current := e.Loop.Reassess(ctx)
-		latest := e.conflictingPrimary(current)
+		_, current := loop.Reassess(ctx)
+		latest := e.conflictingPrimary(loop, current)
 		if latest == nil || latest.Epoch != primary.Epoch {
 			return nil
 		}
@@ -98,7 +99,7 @@ func (e *ReadOnlyEnforcer) setReplicaReadOnly(ctx context.Context) error {
 
 	if changed {
 		e.Logger.Warn("set this replica read-only because it was writable while another node is the primary", "primary", primary.Node)
-		e.Loop.TriggerProbe()
+		loop.TriggerProbe()
 	}
 	return err
 }
