@@ -16,6 +16,7 @@ import (
 
 	"resilver/cmd/internal/install"
 	"resilver/cmd/internal/sidecar"
+	"resilver/cmd/internal/standby"
 	"resilver/config"
 	"resilver/healing/node/sandbox"
 	"resilver/healing/node/service"
@@ -102,7 +103,7 @@ func (a *app) supervise(ctx context.Context, configFile string, command []string
 		Guard: func(context.Context) error {
 			return prepareStart(stateDir, sandbox.ParseOptions(command)["datadir"], a.logger(logConfig))
 		},
-		BeforeStop:  func() { sidecar.PrepareMysqldStop(stateDir, a.logger(logConfig)) },
+		BeforeStop:  func() { standby.PrepareMysqldStop(stateDir, a.logger(logConfig)) },
 		Stdout:      underlyingFile(a.Stdout),
 		Stderr:      underlyingFile(a.Stderr),
 		StopTimeout: stopTimeout,
@@ -112,7 +113,7 @@ func (a *app) supervise(ctx context.Context, configFile string, command []string
 		return err
 	}
 
-	stopStandby := sidecar.StartFenceStandby(ctx, stateDir, a.logger(logConfig))
+	stopStandby := standby.Start(ctx, stateDir, a.logger(logConfig))
 	defer stopStandby()
 	ctx, release := sidecar.DelayCancel(ctx, func(ctx context.Context) {
 		sidecar.RequestShutdownSwitchover(ctx, config.AdminSocketIn(configFile), a.logger(logConfig))
@@ -155,13 +156,13 @@ func (a *app) fenceCommand() *cobra.Command {
 					a.logger(logConfig).Info("not waiting for systemd to start the sidecar", "error", err)
 				}
 				sidecar.RequestShutdownSwitchover(c.Context(), socket, a.logger(logConfig))
-				sidecar.PrepareMysqldStop(stateDir, a.logger(logConfig))
+				standby.PrepareMysqldStop(stateDir, a.logger(logConfig))
 				return nil
 			}
 
 			ctx, stopUpgradeWatcher := cancelOnUpgrade(c.Context(), neverBusy{}, configFile, a.logger(logConfig))
 			defer stopUpgradeWatcher()
-			return sidecar.RunFenceStandby(ctx, stateDir, a.logger(logConfig))
+			return standby.Run(ctx, stateDir, a.logger(logConfig))
 		},
 	}
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"resilver/cmd/internal/sidecar"
+	"resilver/cmd/internal/standby"
 	"resilver/config"
 	"resilver/config/secret"
 	"resilver/healing/node/service"
@@ -94,7 +95,7 @@ func Run(ctx context.Context, opts Options) error {
 	background.Go(func() { n.provisionReplica(ctx) })
 	background.Go(func() { n.refreshOptionFile(ctx) })
 	// The standby is a goroutine that takes over the primary's lease on writes if the sidecar dies or freezes.
-	stopStandby := sidecar.StartFenceStandby(ctx, n.cfg.StateDir, opts.Logger)
+	stopStandby := standby.Start(ctx, n.cfg.StateDir, opts.Logger)
 	defer stopStandby()
 
 	return supervisor.Run(ctx)
@@ -141,7 +142,7 @@ func (n *node) newSupervisor() (*service.Supervisor, error) {
 			return n.beforeStart(ctx)
 		},
 		BeforeStop: func() {
-			sidecar.PrepareMysqldStop(n.cfg.StateDir, n.opts.Logger)
+			standby.PrepareMysqldStop(n.cfg.StateDir, n.opts.Logger)
 			n.disconnectClients()
 		},
 		Stdin:       func() string { return n.initScript },

@@ -2,13 +2,10 @@ package sidecar
 
 import (
 	"context"
-	"log/slog"
 
 	"resilver/config"
-	"resilver/healing/topology/fence"
 	"resilver/healing/topology/vip"
 	"resilver/watchdog/state"
-	"resilver/watchdog/sys/retry"
 	"resilver/watchdog/sys/statedir"
 )
 
@@ -65,28 +62,4 @@ func (s *Sidecar) virtualIPReport() state.VirtualIPReport {
 	configured, _ := s.cfg.VirtualIP()
 	present, known := s.virtualIP.OnHost()
 	return state.VirtualIPReport{Address: configured.Addr.String(), Held: present && known, Unknown: !known}
-}
-
-// runStandbyVirtualIP manages the virtual IP in the standby fence process, until ctx is cancelled. It acts only while
-// that process has taken over the primary lease from a dead or frozen sidecar. The address has a limited lifetime on
-// the network interface. This function extends that lifetime while the lease lasts, and otherwise removes the address.
-// It never adds the address, because only the sidecar knows whether this node is the writable primary.
-func runStandbyVirtualIP(ctx context.Context, setting string, holder *fence.LeaseHolder, log *slog.Logger) {
-	configured, err := config.ParseVirtualIP(setting)
-	if err != nil {
-		log.Error("the fence process cannot renew the virtual IP", "error", err)
-		return
-	}
-
-	manager := vip.NewManager(vip.Options{
-		Address: vip.Host{VirtualIP: configured},
-		Role:    func() vip.Role { return vip.Role{WritablePrimary: state.NotKnown} },
-		Lease:   holder.WritableFor,
-		Logger:  log.With("address", configured.Addr),
-	})
-	for retry.Wait(ctx, retry.UntilNextTick(vip.SyncInterval)) == nil {
-		if holder.StandsIn() {
-			manager.Sync()
-		}
-	}
 }
