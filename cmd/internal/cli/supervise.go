@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"resilver/cmd/internal/install"
+	"resilver/cmd/internal/shutdown"
 	"resilver/cmd/internal/sidecar"
 	"resilver/cmd/internal/standby"
 	"resilver/config"
@@ -115,8 +116,8 @@ func (a *app) supervise(ctx context.Context, configFile string, command []string
 
 	stopStandby := standby.Start(ctx, stateDir, a.logger(logConfig))
 	defer stopStandby()
-	ctx, release := sidecar.DelayCancel(ctx, func(ctx context.Context) {
-		sidecar.RequestShutdownSwitchover(ctx, config.AdminSocketIn(configFile), a.logger(logConfig))
+	ctx, release := shutdown.DelayCancel(ctx, func(ctx context.Context) {
+		shutdown.RequestSwitchover(ctx, config.AdminSocketIn(configFile), a.logger(logConfig))
 	})
 	defer release()
 
@@ -155,7 +156,7 @@ func (a *app) fenceCommand() *cobra.Command {
 				if err := awaitRestartingSidecar(c.Context(), socket); err != nil {
 					a.logger(logConfig).Info("not waiting for systemd to start the sidecar", "error", err)
 				}
-				sidecar.RequestShutdownSwitchover(c.Context(), socket, a.logger(logConfig))
+				shutdown.RequestSwitchover(c.Context(), socket, a.logger(logConfig))
 				standby.PrepareMysqldStop(stateDir, a.logger(logConfig))
 				return nil
 			}

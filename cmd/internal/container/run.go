@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"resilver/cmd/internal/shutdown"
 	"resilver/cmd/internal/sidecar"
 	"resilver/cmd/internal/standby"
 	"resilver/config"
@@ -67,8 +68,8 @@ func Run(ctx context.Context, opts Options) error {
 
 	// When the container is told to stop, a primary may first switch over to another node. The switchover needs the
 	// sidecar, the supervisor and mysqld, so their context is cancelled only afterwards.
-	ctx, cancel := sidecar.DelayCancel(ctx, func(ctx context.Context) {
-		sidecar.RequestShutdownSwitchover(ctx, n.cfg.Admin.Socket, opts.Logger)
+	ctx, cancel := shutdown.DelayCancel(ctx, func(ctx context.Context) {
+		shutdown.RequestSwitchover(ctx, n.cfg.Admin.Socket, opts.Logger)
 	})
 	var background sync.WaitGroup
 	defer background.Wait()

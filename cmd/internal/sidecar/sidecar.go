@@ -32,11 +32,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sync/singleflight"
 	"golang.org/x/time/rate"
 
 	"resilver/cmd/internal/clustersecret"
 	"resilver/cmd/internal/liveconfig"
+	"resilver/cmd/internal/shutdown"
 	"resilver/config"
 	"resilver/config/secret"
 	"resilver/healing"
@@ -160,7 +160,7 @@ type Sidecar struct {
 	externalTracker *external.Tracker
 	virtualIP       *vip.Manager          // nil without node.virtual_ip
 	serverExited    statedir.Reader[bool] // see virtualIPRole
-	shutdowns       singleflight.Group    // see prepareShutdown
+	shutdown        *shutdown.Coordinator
 
 	// Failover.
 	leaseHolder          *fence.LeaseHolder
@@ -236,6 +236,7 @@ func newSidecar(cfg *config.Config, opts Options) (*Sidecar, error) {
 		s.buildVirtualIP,
 		s.buildRole,
 		s.buildRestart,
+		s.buildShutdown,
 
 		// Healing.
 		s.buildKeeper,
@@ -254,7 +255,7 @@ func newSidecar(cfg *config.Config, opts Options) (*Sidecar, error) {
 
 // Run watches and heals the local mysqld until ctx is cancelled or a component fails.
 func (s *Sidecar) Run(ctx context.Context) (err error) {
-	ctx, release := DelayCancel(ctx, s.prepareHostShutdown)
+	ctx, release := shutdown.DelayCancel(ctx, s.shutdown.PrepareForHost)
 	defer release()
 	defer func() { err = errors.Join(err, s.stop()) }()
 

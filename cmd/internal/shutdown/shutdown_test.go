@@ -1,4 +1,4 @@
-package sidecar
+package shutdown
 
 import (
 	"context"
@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"go.uber.org/goleak"
 
 	"resilver/healing/node/service"
 	"resilver/watchdog/sys/retry"
@@ -59,7 +61,7 @@ func TestStopDoesNotWaitForAFrozenSidecar(t *testing.T) {
 	defer func() { _ = frozen.Close() }()
 
 	began := time.Now()
-	RequestShutdownSwitchover(t.Context(), socket, slog.New(slog.DiscardHandler))
+	RequestSwitchover(t.Context(), socket, slog.New(slog.DiscardHandler))
 	if took := time.Since(began); took > 5*sidecarPingTimeout {
 		t.Errorf("the stop was delayed by %s", took)
 	}
@@ -90,3 +92,5 @@ func TestHostShutdownWaitsForSystemd(t *testing.T) {
 		})
 	}
 }
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
