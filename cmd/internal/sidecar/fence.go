@@ -2,15 +2,9 @@ package sidecar
 
 import (
 	"context"
-	"slices"
-	"strings"
-	"time"
 
 	"resilver/cmd/internal/standby"
-	"resilver/config"
 	"resilver/healing/topology/fence"
-	"resilver/watchdog/admin"
-	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -44,55 +38,4 @@ func (s *Sidecar) buildFence() error {
 // primary has stopped renewing its lease, that component probes the primary's mysqld with s.primaryProbe.
 func (s *Sidecar) runLeaseVoter(ctx context.Context) error {
 	return s.leaseVoter.Run(ctx, s.cfg.Node.Name, s.primaryProbe.Probe)
-}
-
-// certificateExpiryMargin is how long before certificates expire the primary gives up its lease, which turns automatic
-// failover off. After the expiry no quorum could record that change or renew the lease, so certificates that nobody
-// replaced would cause a healthy primary to be fenced.
-const certificateExpiryMargin = 20 * time.Minute
-
-// nodesWithExpiringCertificates returns the comma-separated names of the nodes whose certificates are about to expire.
-// It returns "" if this node can still reach a quorum after they have expired. That is so if those nodes are fewer than
-// half of the members, and this node is not among them.
-func (s *Sidecar) nodesWithExpiringCertificates(ctx context.Context) string {
-	members := s.raft.State().Members
-	expiring := s.peerPort.ExpiringBefore(ctx, members, time.Now().Add(certificateExpiryMargin))
-	keepsQuorum := 2*len(expiring) < len(members) && !slices.Contains(expiring, s.cfg.Node.Name)
-	if keepsQuorum {
-		return ""
-	}
-	return strings.Join(expiring, ", ")
-}
-
-// limitingCertificateKind returns which certificate must be replaced to postpone the expiry: the CA's or the node's.
-func limitingCertificateKind(expiry state.CertificateExpiry) admin.CertificateKind {
-	if expiry.LimitedByCA() {
-		return admin.CACertificate
-	}
-	return admin.NodeCertificate
-}
-
-// autoFailoverDelay returns the delay before an automatic failover, or 0 if there will be none. If automatic failover
-// is configured but cannot take place, the second result says why.
-func (s *Sidecar) autoFailoverDelay(ctx context.Context) (after time.Duration, inactive state.Condition) {
-	policy := s.currentConfig().Policy
-	switch {
-	case policy.Failover != config.FailoverAuto:
-		return 0, state.Condition{}
-	case policy.Mode == config.ModeObserve:
-		return 0, state.Condition{
-			ID:         state.FailoverInactive,
-			Object:     "policy.mode is observe",
-			CustomHint: "run `resilver config set policy.mode=heal` on any node",
-		}
-	}
-
-	if nodes := s.expiringCertsCache.get(ctx, s.nodesWithExpiringCertificates); nodes != "" {
-		return 0, state.Condition{
-			ID:         state.FailoverInactive,
-			Object:     "the certificates of " + nodes + " have expired or are about to expire",
-			CustomHint: s.certificateRenewal().Fix(limitingCertificateKind(s.peerPort.Expiry()), nodes),
-		}
-	}
-	return policy.FailoverAfter, state.Condition{}
 }

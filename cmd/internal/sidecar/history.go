@@ -19,7 +19,7 @@ func (d *daemon) RebuildHistory(ctx context.Context) ([]model.Record, error) {
 // remedyHistory returns the past remedies of this node and of all nodes that respond. A remedy here is a recovery
 // action that needed no clone, such as a restart of replication.
 func (d *daemon) remedyHistory(ctx context.Context) []model.Record {
-	return slices.Concat(d.loop.Remedies(), d.peerRemediesCache.get(ctx, d.fetchPeerRemedies))
+	return slices.Concat(d.loop.Remedies(), d.peerRemediesCache.Get(ctx, d.fetchPeerRemedies))
 }
 
 // fetchPeerRemedies asks the other data nodes concurrently for their past remedies: the recovery actions that needed no

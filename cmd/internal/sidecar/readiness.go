@@ -31,5 +31,5 @@ func (s *Sidecar) semiSyncStatusForMetrics(view state.View) *admin.SemiSync {
 // IneligibleReason returns why this replica would not be promoted, or "" if it is eligible. One reason is that another
 // replica ranks higher. That reason does not count if the other replica lags by more than maxLag.
 func (d *daemon) IneligibleReason(ctx context.Context, maxLag time.Duration) string {
-	return d.promotionAdviceCache.getForKey(ctx, d.role.RankingKey(d.gossip.View(), new(d.raft.State()), d.maxReportAge()), d.role.Advise).RefusalReason(maxLag)
+	return d.promotionAdviceCache.GetForKey(ctx, d.role.RankingKey(d.gossip.View(), new(d.raft.State()), d.maxReportAge()), d.role.Advise).RefusalReason(maxLag)
 }

@@ -40,7 +40,16 @@ func (s *Sidecar) buildRole() error {
 		virtualIP = s.virtualIP
 	}
 
-	roleState := s.openRoleState()
+	autoFailover := &role.AutoFailover{
+		Node:         s.cfg.Node.Name,
+		Config:       s.currentConfig,
+		Consensus:    s.raft,
+		Certificates: s.peerPort,
+		Renewal:      s.certificateRenewal(),
+	}
+
+	last, _ := s.recorder.LastSeen() // the recorder has logged the error
+	roleState := role.OpenState(s.files, last.Observation, last.Role, s.replication)
 	s.exceptions = &role.ExceptionWatcher{Server: s.server, Latest: s.latest, Logger: s.opts.Logger}
 	s.role = role.New(role.Options{
 		Exceptions:         s.exceptions,
@@ -62,7 +71,7 @@ func (s *Sidecar) buildRole() error {
 		DrainTimeout:       func() time.Duration { return s.currentConfig().Policy.DrainTimeout },
 		LeaseHolder:        s.leaseHolder,
 		LeaseVoter:         s.leaseVoter,
-		FailoverAfter:      s.autoFailoverDelay,
+		FailoverAfter:      autoFailover.Delay,
 		Addresses:          s.directory.PeerAddresses,
 		CrashLoop:          s.crashTracker.CrashLoop,
 		DiskHangs:          s.commitMonitor.DiskHangs,
@@ -70,12 +79,9 @@ func (s *Sidecar) buildRole() error {
 		ProbeSQLPort: func(ctx context.Context, node string) bool {
 			return mysql.ProbeTCP(ctx, s.gossip.View().Nodes[node].SQLAddress) == nil
 		},
-		AutoFailoverDisabled: func() bool {
-			policy := s.currentConfig().Policy
-			return policy.Failover != config.FailoverAuto || policy.Mode == config.ModeObserve
-		},
-		SemiSyncPolicy:    s.semiSyncPolicy,
-		SemiSyncObstacles: s.semiSyncObstacles,
+		AutoFailoverDisabled: autoFailover.Disabled,
+		SemiSyncPolicy:       s.semiSyncPolicy,
+		SemiSyncObstacles:    s.semiSyncObstacles,
 		OutOfService: func() bool {
 			rebuild := s.rebuilding.Progress()
 			return rebuild != nil && rebuild.OutOfService()
@@ -163,22 +169,6 @@ func (s *Sidecar) newReadOnlyEnforcer() *role.ReadOnlyEnforcer {
 		PeerTimeout: s.cfg.Probe.Timeout,
 		Logger:      s.opts.Logger,
 	}
-}
-
-// openRoleState opens role.json, in which package role saves its state. Earlier releases did not write that file. If it
-// is missing, the state is derived from the last saved probe of mysqld. It is then saved at once, because the next
-// probe overwrites the saved one. What earlier releases kept there about replication is handed over.
-func (s *Sidecar) openRoleState() *statedir.File[role.PersistentState] {
-	file := statedir.Open[role.PersistentState](s.files, statedir.RoleFile)
-	if !file.Exists() {
-		last, _ := s.recorder.LastSeen() // the recorder has logged the error
-		file.Set(role.StateFromLastSeen(last.Observation, last.Role))
-	}
-	if legacy := file.Get().LegacyState; legacy != (replication.LegacyState{}) {
-		s.replication.Import(legacy)
-		file.Update(func(saved *role.PersistentState) { saved.LegacyState = replication.LegacyState{} })
-	}
-	return file
 }
 
 // selfAsPeer returns this node's current state in the form in which peers report theirs.

@@ -67,6 +67,7 @@ import (
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/pass"
 	"resilver/watchdog/sys/statedir"
+	"resilver/watchdog/sys/ttlcache"
 )
 
 // Options holds the inputs of [New] that do not come from the configuration file.
@@ -134,7 +135,7 @@ type Sidecar struct {
 	healer            *healing.Healer
 	healerResumed     atomic.Bool // the healer has resumed what an earlier process left unfinished
 	preflight         preflight.Options
-	peerRemediesCache ttlCache[[]model.Record] // the other nodes' recovery actions
+	peerRemediesCache ttlcache.Cache[[]model.Record] // the other nodes' recovery actions
 	installer         *provision.Installer
 	donor             *donor.Donor
 	donorServer       *donor.Mysqld // the local mysqld, as package donor sees it
@@ -169,8 +170,7 @@ type Sidecar struct {
 	primaryProbe         *liveness.PrimaryProbe
 	forecaster           *role.Forecaster
 	lossCounter          *losscount.Counter
-	promotionAdviceCache ttlCache[role.Advice] // see IneligibleReason
-	expiringCertsCache   ttlCache[string]      // see nodesWithExpiringCertificates
+	promotionAdviceCache ttlcache.Cache[role.Advice] // see IneligibleReason
 }
 
 // Process is what `resilver run` runs: a [Sidecar] or an [Arbiter].

@@ -76,6 +76,8 @@
 //
 // # Other files
 //
+// autofailover.go decides whether automatic failover is on.
+//
 // restore.go fences the primary for a restore, which package rebuild coordinates.
 //
 // restart.go checks a restarted primary, and promotes a replica if the primary has lost transactions or keeps

@@ -3,6 +3,7 @@ package role
 import (
 	"resilver/healing/node/replication"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // PersistentState holds the facts about this node's role that cannot be read from mysqld after a restart.
@@ -110,4 +111,21 @@ func (r *Reconciler) manuallyReadOnly(obs *state.Observation) bool {
 
 	leased := r.opts.LeaseHolder.ActiveLease() != nil || r.saved.ReleasedLease != nil
 	return obs.MadeReadOnly && !(leased && r.opts.LeaseHolder.Fenced())
+}
+
+// OpenState opens role.json, in which this package saves its state. Earlier releases did not write that file. If it
+// is missing, the state is derived from the last saved probe of mysqld. It is then saved at once, because the next
+// probe overwrites the saved one. What earlier releases kept there about replication is handed over.
+func OpenState(
+	files *statedir.Dir, last state.Observation, lastRole state.Role, threads *replication.Reconciler,
+) *statedir.File[PersistentState] {
+	file := statedir.Open[PersistentState](files, statedir.RoleFile)
+	if !file.Exists() {
+		file.Set(StateFromLastSeen(last, lastRole))
+	}
+	if legacy := file.Get().LegacyState; legacy != (replication.LegacyState{}) {
+		threads.Import(legacy)
+		file.Update(func(saved *PersistentState) { saved.LegacyState = replication.LegacyState{} })
+	}
+	return file
 }

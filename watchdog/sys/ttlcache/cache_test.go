@@ -1,4 +1,4 @@
-package sidecar
+package ttlcache
 
 import (
 	"context"
@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// TestTTLCacheSharesOneLoadAmongCallers also checks that a caller that disconnects does not spoil the value for the
+// TestCacheSharesOneLoadAmongCallers also checks that a caller that disconnects does not spoil the value for the
 // others.
-func TestTTLCacheSharesOneLoadAmongCallers(t *testing.T) {
+func TestCacheSharesOneLoadAmongCallers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var c ttlCache[string]
+		var c Cache[string]
 		asked := 0
 		ask := func(ctx context.Context) string {
 			asked++
@@ -23,15 +23,15 @@ func TestTTLCacheSharesOneLoadAmongCallers(t *testing.T) {
 		gone, hangUp := context.WithCancel(t.Context())
 		hangUp()
 		for range 50 {
-			if not := c.get(gone, ask); not != "" {
+			if not := c.Get(gone, ask); not != "" {
 				t.Fatal(not)
 			}
 		}
-		time.Sleep(cacheTTL)
-		if c.get(t.Context(), ask); asked != 2 {
+		time.Sleep(ttl)
+		if c.Get(t.Context(), ask); asked != 2 {
 			t.Errorf("the server was asked %d times, want 2", asked)
 		}
-		if c.getForKey(t.Context(), "a replica has stopped", ask); asked != 3 {
+		if c.GetForKey(t.Context(), "a replica has stopped", ask); asked != 3 {
 			t.Errorf("the answer outlasts its situation: asked %d times, want 3", asked)
 		}
 	})
