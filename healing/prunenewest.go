@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"time"
 
+	"resilver/config"
 	"resilver/healing/node/datadir"
 	"resilver/healing/rebuild/journal"
 	"resilver/watchdog/gtidset"
+	"resilver/watchdog/pass"
+	"resilver/watchdog/state"
 )
 
 const (
@@ -34,6 +37,18 @@ func (p *healthyPeriod) observe(now time.Time, healthy bool) time.Duration {
 	}
 	p.lastObserved = now
 	return now.Sub(p.since)
+}
+
+// HealthCheck returns the function for [rebuild.Options.Healthy], which permits deleting the datadir that the latest
+// rebuild replaced. That requires a probe younger than maxAge that shows this node healthy enough to hold the only copy
+// of its data. HealthCheck returns nil if the configuration says to always keep that datadir.
+func HealthCheck(cfg config.Quarantine, latest *pass.Latest, maxAge time.Duration) func() bool {
+	if cfg.KeepLast {
+		return nil
+	}
+	return func() bool {
+		return time.Since(latest.Observation().At) < maxAge && latest.State().May(state.HoldOnlyCopy) == state.Yes
+	}
 }
 
 // PruneNewest removes the newest old datadir once this node has been healthy for a full day since that

@@ -47,3 +47,44 @@ func NewPlan(node string, diagnosis state.Diagnosis, decision model.Decision, es
 		Warnings:   decision.Warnings,
 	}
 }
+
+// EstimateRebuild predicts the clone time and the downtime of a rebuild from the history, which is ordered newest
+// first. The clone rate comes from the latest successful rebuild or drill (test rebuild). The downtime comes from the
+// latest successful rebuild that kept the old data while it cloned. wipeFirst means that the data is deleted before the
+// clone, so the clone time counts as downtime too.
+func EstimateRebuild(history []model.Record, bytes int64, wipeFirst bool) Estimate {
+	var estimate Estimate
+	if bytes > 0 {
+		estimate.Bytes = &bytes
+	}
+
+	for _, record := range history {
+		if record.Outcome == model.Healed && !record.HasStep(state.StepWipe) && estimate.OutageSeconds == nil {
+			estimate.OutageSeconds = record.OutageSeconds
+		}
+		succeeded := record.Outcome == model.Healed || record.Outcome == model.Passed
+		if succeeded && estimate.CopySeconds == nil && estimate.Bytes != nil {
+			estimate.CopySeconds = estimateCloneSeconds(record, *estimate.Bytes)
+		}
+	}
+
+	switch {
+	case wipeFirst && estimate.CopySeconds != nil && estimate.OutageSeconds != nil:
+		estimate.OutageSeconds = new(*estimate.CopySeconds + *estimate.OutageSeconds)
+	case wipeFirst:
+		estimate.OutageSeconds = estimate.CopySeconds
+	}
+	return estimate
+}
+
+// estimateCloneSeconds returns how long it takes to clone the given number of bytes at the rate of an earlier rebuild.
+// It returns nil if that rebuild's record shows no rate.
+func estimateCloneSeconds(earlier model.Record, bytes int64) *float64 {
+	for _, step := range earlier.Steps {
+		if step.Name == state.StepStage && step.Seconds > 0 && earlier.Bytes > 0 {
+			seconds := float64(bytes) / (float64(earlier.Bytes) / step.Seconds)
+			return &seconds
+		}
+	}
+	return nil
+}

@@ -117,3 +117,23 @@ func (s *SemiSync) setState(newState SemiSyncState, text string) {
 // Is reports whether s.State equals wanted. It returns false if s is nil, which means that resilver does not manage
 // semi-sync.
 func (s *SemiSync) Is(wanted SemiSyncState) bool { return s != nil && s.State == wanted }
+
+// SemiSyncForMetrics returns the semi-sync status that the primary exports as metrics. It returns a status if
+// resilver manages semi-sync, or if automatic failover is active without any semi-sync. Otherwise it returns nil. It
+// also returns nil if this node is not the primary.
+func SemiSyncForMetrics(configuredMode state.SemiSyncMode, view state.View, maxReportAge time.Duration) *SemiSync {
+	record := view.Primary
+	if record == nil || record.Node != view.Self {
+		return nil
+	}
+
+	// record.SemiSync is nil until resilver manages semi-sync. record.Lease is nil without automatic failover, and
+	// record.Lease.SemiSync is nil without any semi-sync.
+	if record.SemiSync == nil && (record.Lease == nil || record.Lease.SemiSync != nil) {
+		return nil
+	}
+
+	status := NewSemiSync(configuredMode, record, false)
+	status.CheckAgainst(view, maxReportAge)
+	return status
+}

@@ -22,6 +22,19 @@ func (s SemiSync) Wanted() bool {
 	return s.Record.InUse() || s.Mode == state.SemiSyncAuto || s.Mode == state.SemiSyncStrict
 }
 
+// Request returns what to ask the nodes in order to fill in s.Nodes. The names of the plugins are those of the primary,
+// or of the local server if live lacks the primary.
+func (s SemiSync) Request(live map[string]LiveState, primary string, local state.Observation) model.SemiSyncRequest {
+	request := model.SemiSyncRequest{ListObstacles: true, Mode: s.Mode, OldNames: local.SemiSync.OldNames()}
+	if s.Record != nil {
+		request.Mode = s.Record.Mode
+	}
+	if ofPrimary, known := live[primary]; known {
+		request.OldNames = ofPrimary.SemiSync.OldNames()
+	}
+	return request
+}
+
 // DurabilityObstacles returns the settings of a server that could make it lose acknowledged commits in a crash.
 func DurabilityObstacles(node string, settings map[string]string) (obstacles []model.SemiSyncObstacle) {
 	for _, r := range requirements {

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"fmt"
+
 	"resilver/config/quote"
 	"resilver/watchdog/state"
 )
@@ -174,4 +176,20 @@ type Removal struct {
 	By      string      `json:"by"`
 	At      state.Stamp `json:"at"`
 	Address string      `json:"address"` // gossip host:port as in cluster.join; empty if unknown
+}
+
+// OperationInProgress describes the rebuild, test rebuild, backup or restart that holds the cluster's rebuild lease, or
+// returns "" if there is none. No sidecar should be restarted during such an operation, because a clone contacts more
+// nodes than its donor. It also returns "" if the operation is stuck and may never release the lease.
+func (s ConsensusState) OperationInProgress() string {
+	lease := s.ActiveLease()
+	// In the critical phase, the holder stops mysqld and replaces its data, and the lease cannot expire. The circuit
+	// breaker opens if that phase lasts too long.
+	if lease == nil || lease.Phase == PhaseCritical && s.Breaker.Open {
+		return ""
+	}
+	if lease.Kind() == state.KindRestart {
+		return "a restart of mysqld on " + lease.Holder + " is in progress"
+	}
+	return fmt.Sprintf("rebuild %s of %s from %s is in progress", lease.ID, lease.Holder, lease.Donor)
 }

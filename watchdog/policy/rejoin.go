@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"time"
+
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
 )
@@ -130,4 +132,23 @@ func (e *evaluator) checkRepoint() {
 	}
 
 	e.fromResult("source-account", facts.Account)
+}
+
+// AlreadyRejoinedTo returns the primary's name if this node already replicates from the primary and has no errant
+// transactions. Such a node need not rejoin as a replica. Otherwise it returns "". The parameter decision holds the
+// result of a search for errant transactions that has just run. It is needed because the node's state shows new errant
+// transactions only after the next periodic search.
+func AlreadyRejoinedTo(
+	decision model.Decision, obs state.Observation, nodeState state.State, view state.View, maxReportAge time.Duration,
+) string {
+	source := obs.Source()
+	verdict := state.RoleOf(view, view.Self, maxReportAge)
+
+	hasErrant := decision.HasErrant || nodeState.Has(state.ErrantTransactions) || nodeState.Has(state.StoppedByErrant)
+	replicatesFromPrimary := source != nil && verdict.Role == state.RoleReplica &&
+		source.UUID == view.Nodes[verdict.Primary].ServerUUID
+	if nodeState.Escalation.RepointTo == "" && !hasErrant && replicatesFromPrimary {
+		return verdict.Primary
+	}
+	return ""
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"resilver/healing/rebuild/boot"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
@@ -15,9 +14,6 @@ import (
 
 // daemon implements the admin API and the HTTP endpoints of a data node.
 type daemon struct{ *Sidecar }
-
-// refusedError returns the admin API's error for a valid command that cannot be carried out in the current state.
-func refusedError(message string) error { return admin.RefusedError(message) }
 
 // Plan evaluates all safety checks against newly gathered data, and returns what the sidecar would do now. The request
 // may instead name a manual operation: a rollback, a rebuild that wipes the datadir first, the first clone of an empty
@@ -48,49 +44,8 @@ func (d *daemon) Plan(ctx context.Context, req admin.PlanRequest) (admin.Plan, e
 	}
 
 	diagnosis := d.loop.Diagnosis()
-	estimate := estimateRebuild(d.raft.State().History, decision.Bytes, req.WipeFirst)
+	estimate := admin.EstimateRebuild(d.raft.State().History, decision.Bytes, req.WipeFirst)
 	return admin.NewPlan(d.cfg.Node.Name, diagnosis, decision, estimate), nil
-}
-
-// estimateRebuild predicts the clone time and the downtime of a rebuild from the history, which is ordered newest
-// first. The clone rate comes from the latest successful rebuild or drill (test rebuild). The downtime comes from the
-// latest successful rebuild that kept the old data while it cloned. wipeFirst means that the data is deleted before the
-// clone, so the clone time counts as downtime too.
-func estimateRebuild(history []model.Record, bytes int64, wipeFirst bool) admin.Estimate {
-	var estimate admin.Estimate
-	if bytes > 0 {
-		estimate.Bytes = &bytes
-	}
-
-	for _, record := range history {
-		if record.Outcome == model.Healed && !record.HasStep(state.StepWipe) && estimate.OutageSeconds == nil {
-			estimate.OutageSeconds = record.OutageSeconds
-		}
-		succeeded := record.Outcome == model.Healed || record.Outcome == model.Passed
-		if succeeded && estimate.CopySeconds == nil && estimate.Bytes != nil {
-			estimate.CopySeconds = estimateCloneSeconds(record, *estimate.Bytes)
-		}
-	}
-
-	switch {
-	case wipeFirst && estimate.CopySeconds != nil && estimate.OutageSeconds != nil:
-		estimate.OutageSeconds = new(*estimate.CopySeconds + *estimate.OutageSeconds)
-	case wipeFirst:
-		estimate.OutageSeconds = estimate.CopySeconds
-	}
-	return estimate
-}
-
-// estimateCloneSeconds returns how long it takes to clone the given number of bytes at the rate of an earlier rebuild.
-// It returns nil if that rebuild's record shows no rate.
-func estimateCloneSeconds(earlier model.Record, bytes int64) *float64 {
-	for _, step := range earlier.Steps {
-		if step.Name == state.StepStage && step.Seconds > 0 && earlier.Bytes > 0 {
-			seconds := float64(bytes) / (float64(earlier.Bytes) / step.Seconds)
-			return &seconds
-		}
-	}
-	return nil
 }
 
 // Rebuild starts a manual rebuild, drill (test rebuild) or backup of this node. The safety checks of an automatic
@@ -137,7 +92,7 @@ func (d *daemon) startRebuild(ctx context.Context, req admin.RebuildRequest) (ad
 		return admin.RebuildResponse{}, refuseManual(decision, policyReq)
 	}
 
-	plan.By = d.rebuildRequester(req)
+	plan.By = d.installer.Requester(req)
 	if plan.Kind == state.KindBackup && backupDir == "" {
 		plan.Store = &model.StoreBackup{}
 	}
@@ -217,24 +172,8 @@ func manualRebuildRequest(req admin.RebuildRequest, backupDir string) policy.Reb
 	return converted
 }
 
-// alreadyRejoinedTo returns the primary's name if this node already replicates from the primary and has no errant
-// transactions. Such a node need not rejoin as a replica. Otherwise it returns "". The parameter decision holds the
-// result of a search for errant transactions that has just run. It is needed because the node's state shows new errant
-// transactions only after the next periodic search.
 func (d *daemon) alreadyRejoinedTo(decision model.Decision) string {
-	obs := d.latest.Observation()
-	nodeState := d.latest.State()
-	view := d.gossip.View()
-	source := obs.Source()
-	verdict := state.RoleOf(view, d.cfg.Node.Name, d.maxReportAge())
-
-	hasErrant := decision.HasErrant || nodeState.Has(state.ErrantTransactions) || nodeState.Has(state.StoppedByErrant)
-	replicatesFromPrimary := source != nil && verdict.Role == state.RoleReplica &&
-		source.UUID == view.Nodes[verdict.Primary].ServerUUID
-	if nodeState.Escalation.RepointTo == "" && !hasErrant && replicatesFromPrimary {
-		return verdict.Primary
-	}
-	return ""
+	return policy.AlreadyRejoinedTo(decision, d.latest.Observation(), d.latest.State(), d.gossip.View(), d.maxReportAge())
 }
 
 // explainLeaseRefusal returns the error to show to an operator when the Raft leader has refused the rebuild lease.
@@ -269,15 +208,3 @@ func (d *daemon) Cancel(ctx context.Context, by string) (admin.CancelResponse, e
 
 // Serving returns the latest state from which the health checks decide whether clients may be sent to this node.
 func (d *daemon) Serving() state.Serving { return d.loop.Serving() }
-
-// rebuildRequester returns the name that the history shows as the requester of a rebuild. That is normally req.By. The
-// exception is the first clone of a new container, which the container requests automatically and without options. For
-// that request, req.By would be root, so the result is policy.ByFirstStart instead.
-func (d *daemon) rebuildRequester(req admin.RebuildRequest) string {
-	phase, _ := boot.LoadFirstStartPhase(d.cfg.StateDir)
-	hasOptions := req.From != "" || req.Method != "" || len(req.Override) > 0
-	if phase == boot.PhaseJoining && req.Provision && !hasOptions {
-		return policy.ByFirstStart
-	}
-	return req.By
-}

@@ -146,7 +146,7 @@ func (a *Arbiter) publishReport() {
 
 // Busy returns why the arbiter should not be restarted now, or "" if it can be. The only reason is a rebuild or similar
 // operation in progress on a data node, which may need the arbiter's Raft vote.
-func (a *Arbiter) Busy() string { return operationInProgress(a.raft.State()) }
+func (a *Arbiter) Busy() string { return a.raft.State().OperationInProgress() }
 
 // Retire returns why the arbiter should not be stopped now, or "" if it can be. An arbiter starts no rebuilds, so
 // unlike a data node it has nothing to prepare for the stop.

@@ -8,6 +8,7 @@ import (
 
 	"resilver/config"
 	"resilver/config/secret"
+	"resilver/healing/clone/donor"
 	"resilver/healing/node/mysqld"
 	"resilver/healing/node/service"
 	"resilver/healing/topology/external"
@@ -60,7 +61,9 @@ func (s *Sidecar) buildServer() error {
 		opts.MayConnect = func(ctx context.Context) error { return service.MayConnect(ctx, s.systemd) }
 	}
 	opts.IsExternal = s.externalSource.FeedsPrimary
-	opts.DonorAccount = s.donorAccount
+	opts.DonorAccount = func() string {
+		return donor.ActiveAccount(s.cfg.Node.Name, s.raft.State().Lease, s.latest.Observation())
+	}
 	opts.ReplicaStart = s.replicaStart.Get
 	s.server, err = mysql.Open(opts)
 	if err != nil {

@@ -1,7 +1,6 @@
 package sidecar
 
 import (
-	"context"
 	"time"
 
 	"resilver/healing/rows/dataless"
@@ -88,23 +87,6 @@ func (s *Sidecar) datadir() string {
 		return ""
 	}
 	return last.Datadir
-}
-
-// missingDataReasons describes why this replica may lack data that the primary has, for a peer that looks for a donor.
-func (s *Sidecar) missingDataReasons(ctx context.Context) (reasons []string) {
-	// The conditions are repeated as text, because a sidecar of an older release has no other way to learn of them.
-	for _, condition := range s.missingDataConditions() {
-		reasons = append(reasons, condition.Detail())
-	}
-
-	skipErrors, err := s.server.SkipErrorsSetting(ctx)
-	if err != nil {
-		reasons = append(reasons, "cannot determine whether it skips replication errors: "+err.Error())
-	}
-	if skipErrors != "" {
-		reasons = append(reasons, "its SQL thread skips errors, so it may lack rows: "+skipErrors)
-	}
-	return reasons
 }
 
 // buildDataless builds the tracker of errant transactions that change no data, such as FLUSH SLOW LOGS on a replica.

@@ -79,3 +79,21 @@ func (s *Sidecar) gatherLiveStates(ctx context.Context, peers []doctor.Peer) map
 	requests.Wait()
 	return states
 }
+
+// gatherSemiSyncFacts returns the input for the checks of `resilver doctor` on semi-sync that resilver manages. If
+// there is a primary and resilver is to manage semi-sync, it asks every node for its semi-sync status and for any
+// obstacles to managing it. liveStates holds the nodes' current semi-sync states by node name.
+func (s *Sidecar) gatherSemiSyncFacts(ctx context.Context, liveStates map[string]doctor.LiveState) doctor.SemiSync {
+	cluster := s.raft.State()
+	facts := doctor.SemiSync{Mode: s.semiSyncMode(), Record: cluster.Primary.ManagedSemiSync()}
+	if cluster.Primary == nil || !facts.Wanted() {
+		return facts
+	}
+
+	ctx, cancel := context.WithTimeout(ctx, liveStateTimeout)
+	defer cancel()
+
+	request := facts.Request(liveStates, cluster.Primary.Node, s.latest.Observation())
+	facts.Nodes = s.role.SemiSyncOfAll(ctx, request)
+	return facts
+}

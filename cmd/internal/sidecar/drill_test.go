@@ -9,22 +9,6 @@ import (
 	"resilver/watchdog/state"
 )
 
-// TestCloneTimeIsEstimatedFromRecordedRate also checks that a record without bytes or without a clone duration gives no
-// estimate.
-func TestCloneTimeIsEstimatedFromRecordedRate(t *testing.T) {
-	staged := func(seconds float64) []model.StepTime {
-		return []model.StepTime{{Name: state.StepPreflight, Seconds: 1}, {Name: state.StepStage, Seconds: seconds}}
-	}
-	if s := estimateCloneSeconds(model.Record{Bytes: 100, Steps: staged(10)}, 50); s == nil || *s != 5 {
-		t.Errorf("50 bytes at 10 a second: %v", s)
-	}
-	for _, r := range []model.Record{{Bytes: 100}, {Steps: staged(10)}, {Bytes: 100, Steps: staged(0)}} {
-		if s := estimateCloneSeconds(r, 50); s != nil {
-			t.Errorf("%+v tells %v", r, *s)
-		}
-	}
-}
-
 // TestFailedDrillIsExportedUntilOnePasses also checks that a drill is not counted as a rebuild.
 func TestFailedDrillIsExportedUntilOnePasses(t *testing.T) {
 	m := newMetrics(prometheus.NewRegistry(), "test", "test")

@@ -121,7 +121,7 @@ func (s *Sidecar) rebuildOptions(password secret.Secret) rebuild.Options {
 		StallTimeout:  cfg.Rebuild.StallTimeout,
 		Retention:     cfg.Quarantine.Keep,
 		KeepFree:      cfg.Quarantine.MinFree.Of,
-		Healthy:       s.oldDatadirDeletionCheck(),
+		Healthy:       healing.HealthCheck(cfg.Quarantine, s.latest, s.maxReportAge()),
 		Failpoint:     s.opts.Failpoint,
 		OnStep:        s.metrics.recordStep,
 		OnBytesCopied: s.metrics.addBytesReceived,
@@ -251,30 +251,4 @@ func stepDeadlines(configured map[string]time.Duration) map[state.Step]time.Dura
 		deadlines[state.Step(name)] = deadline
 	}
 	return deadlines
-}
-
-// oldDatadirDeletionCheck returns a function that reports whether the datadir that the latest rebuild replaced may be
-// deleted. That requires a recent probe that shows this node healthy enough to hold the only copy of its data.
-// oldDatadirDeletionCheck returns nil instead of a function if the configuration says to always keep that datadir.
-func (s *Sidecar) oldDatadirDeletionCheck() func() bool {
-	if s.cfg.Quarantine.KeepLast {
-		return nil
-	}
-	return func() bool {
-		return time.Since(s.latest.Observation().At) < s.maxReportAge() && s.latest.State().May(state.HoldOnlyCopy) == state.Yes
-	}
-}
-
-// donorAccount returns the MySQL account through which this node's server is being cloned, or "" if the node is not a
-// donor now. It also returns "" if that account is root, which is the case if mysqld runs as root. Ordinary clients may
-// log in as root too, so that name would not identify the clone's sessions.
-func (s *Sidecar) donorAccount() string {
-	lease := s.raft.State().Lease
-	if lease == nil || lease.Donor != s.cfg.Node.Name {
-		return ""
-	}
-	if account := donor.AccountName(s.latest.Observation()); account != "root" {
-		return account
-	}
-	return ""
 }

@@ -81,7 +81,7 @@ func (s *Sidecar) facts() func() pass.Facts {
 			CurrentBinlog:  currentBinlog(),
 
 			NoData:     noData(),
-			FirstStart: s.firstStartCondition(),
+			FirstStart: s.installer.Condition(s.latest.Observation()),
 
 			ThreadHolders:   s.replication.Holders(),
 			LeftBehind:      s.replication.IsLeftBehind(),
@@ -168,7 +168,7 @@ func (s *Sidecar) reportPass(r *pass.Result) {
 	s.exportClusterMetrics()
 	s.metrics.setRole(r.Role().Role)
 	s.metrics.setServesWrites(r.Serving.WhyNotPrimary() == "" && !r.State.CannotCommit())
-	s.metrics.setSemiSync(s.semiSyncStatusForMetrics(r.View))
+	s.metrics.setSemiSync(admin.SemiSyncForMetrics(s.semiSyncMode(), r.View, s.maxReportAge()))
 	s.metrics.setReadiness(r.Readiness)
 	s.metrics.setPurgeTime(model.PurgeTime(r.View, node, r.Policy.MaxReportAge), r.Now)
 	s.metrics.scan.update(s.scanner.Status())

@@ -78,7 +78,7 @@ func (s *Sidecar) handleState(ctx context.Context, caller string) (model.PeerSta
 		contents.MissingForClone = append(contents.MissingForClone, stuck...)
 	}
 	if len(obs.Sources) > 0 {
-		contents.MissingForClone = append(contents.MissingForClone, s.missingDataReasons(ctx)...)
+		contents.MissingForClone = append(contents.MissingForClone, s.donorServer.MissingDataReasons(ctx, s.missingDataConditions())...)
 	}
 	return s.stateForMembers(obs, contents), nil
 }

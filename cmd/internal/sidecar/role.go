@@ -81,7 +81,9 @@ func (s *Sidecar) buildRole() error {
 		},
 		AutoFailoverDisabled: autoFailover.Disabled,
 		SemiSyncPolicy:       s.semiSyncPolicy,
-		SemiSyncObstacles:    s.semiSyncObstacles,
+		SemiSyncObstacles: func(ctx context.Context, obs state.Observation) []model.SemiSyncObstacle {
+			return s.checkup().SemiSyncObstacles(ctx, obs)
+		},
 		OutOfService: func() bool {
 			rebuild := s.rebuilding.Progress()
 			return rebuild != nil && rebuild.OutOfService()
@@ -181,12 +183,7 @@ func (s *Sidecar) selfAsPeer(ctx context.Context) model.PeerState {
 		Dataless:    s.datalessGTIDs(),
 		History:     s.historyLoss.Status(),
 	}
-
-	// mysqld may have crashed and restarted since the report was made. If so, add that crash to the report.
-	crash, _ := s.unverifiedCrashCondition(ctx, self.Observation)
-	if crash.ID != "" && !self.Report.ReportedState().Has(crash.ID) {
-		self.Report.Conditions = state.State{Conditions: self.Report.Conditions}.With(crash).Conditions
-	}
+	s.crashTracker.CompleteReport(ctx, &self, s.gossip.View())
 	return self
 }
 
@@ -238,7 +235,7 @@ func (d *daemon) Switchover(ctx context.Context, req model.SwitchoverRequest, by
 func (d *daemon) SetWritable(ctx context.Context, req admin.SetWritableRequest, _ string) error {
 	err := d.role.SetWritable(ctx, req.NoMajority)
 	if refusal, ok := errors.AsType[*model.Refusal](err); ok {
-		return refusedError(refusal.Reason)
+		return admin.RefusedError(refusal.Reason)
 	}
 	if err != nil {
 		return err

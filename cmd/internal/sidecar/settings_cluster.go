@@ -121,7 +121,7 @@ func (s *member) Configure(ctx context.Context, req admin.ConfigRequest, by stri
 // set for lack of a quorum, it adds how to set that mode on a single node.
 func (s *member) explainConfigureError(err error, req admin.ConfigRequest) error {
 	if len(s.raft.State().AwaitingUpgrade) > 0 {
-		return refusedError(err.Error())
+		return admin.RefusedError(err.Error())
 	}
 
 	mode := req.Set["policy.mode"]

@@ -135,20 +135,3 @@ func (d *daemon) decideFirstStart(view state.View, cluster model.ConsensusState)
 	}
 	return policy.FirstStart{}
 }
-
-// firstStartCondition returns the Starting condition of a new node that is initialising the cluster's data, becoming
-// the first primary, or being cloned as a replica. It covers new containers itself, and leaves nodes set up by
-// `resilver install` to package provision. It returns the zero condition for any other node, and while the new
-// node's role is undecided.
-func (s *Sidecar) firstStartCondition() state.Condition {
-	phase := s.firstStartPhase()
-	switch {
-	case phase == boot.PhaseBootstrapping:
-		return state.Condition{ID: state.Starting, Object: "it is initialising the cluster's data"}
-	case phase.IsFirstPrimary():
-		return state.Condition{ID: state.Starting, Object: "it is becoming the primary"}
-	case phase == boot.PhaseJoining:
-		return s.installer.ProvisioningCondition()
-	}
-	return s.installer.Condition(s.firstStartPhase(), s.latest.Observation())
-}

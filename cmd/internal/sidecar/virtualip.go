@@ -3,7 +3,6 @@ package sidecar
 import (
 	"context"
 
-	"resilver/config"
 	"resilver/healing/topology/vip"
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/statedir"
@@ -16,7 +15,7 @@ func (s *Sidecar) buildVirtualIP() error {
 	configured, isSet := s.cfg.VirtualIP()
 	file := statedir.Open[string](s.files, statedir.VirtualIPFile)
 	if saved := file.Get(); saved != configured.String() {
-		if err := removeFormerVirtualIP(saved, configured); err != nil {
+		if err := vip.RemoveFormer(saved, configured); err != nil {
 			s.opts.Logger.Error("cannot remove the former virtual IP; remove it with `ip address delete`", "address", saved, "error", err)
 		} else {
 			file.Set(configured.String())
@@ -33,17 +32,6 @@ func (s *Sidecar) buildVirtualIP() error {
 		Logger:  s.opts.Logger.With("address", configured.Addr),
 	})
 	return nil
-}
-
-// removeFormerVirtualIP removes a formerly configured virtual IP from this host. formerSetting is the previous value of
-// the configuration key node.virtual_ip. It does nothing if that value holds no address, or holds the address that is
-// still configured.
-func removeFormerVirtualIP(formerSetting string, configured config.VirtualIP) error {
-	former, err := config.ParseVirtualIP(formerSetting)
-	if err != nil || former == configured {
-		return nil //nolint:nilerr // none was saved
-	}
-	return vip.Host{VirtualIP: former}.Remove()
 }
 
 func (s *Sidecar) virtualIPRole() vip.Role {

@@ -206,6 +206,19 @@ func AccountName(obs state.Observation) string {
 	return ""
 }
 
+// ActiveAccount returns the MySQL account through which this node's server is being cloned, or "" if the node is not a
+// donor now. It also returns "" if that account is root, which is the case if mysqld runs as root. Ordinary clients may
+// log in as root too, so that name would not identify the clone's sessions.
+func ActiveAccount(node string, lease *model.LeaseInfo, obs state.Observation) string {
+	if lease == nil || lease.Donor != node {
+		return ""
+	}
+	if account := AccountName(obs); account != "root" {
+		return account
+	}
+	return ""
+}
+
 // userName returns the name of a system user, or "" if there is no such user.
 func userName(uid uint32) string {
 	u, err := user.LookupId(strconv.FormatUint(uint64(uid), 10))
@@ -213,4 +226,22 @@ func userName(uid uint32) string {
 		return ""
 	}
 	return u.Username
+}
+
+// MissingDataReasons describes why this replica may lack data that the primary has, for a peer that looks for a donor.
+// found holds the results of the background checks.
+func (m *Mysqld) MissingDataReasons(ctx context.Context, found []state.Condition) (reasons []string) {
+	// The conditions are repeated as text, because a sidecar of an older release has no other way to learn of them.
+	for _, condition := range found {
+		reasons = append(reasons, condition.Detail())
+	}
+
+	skipErrors, err := m.SQL.SkipErrorsSetting(ctx)
+	if err != nil {
+		reasons = append(reasons, "cannot determine whether it skips replication errors: "+err.Error())
+	}
+	if skipErrors != "" {
+		reasons = append(reasons, "its SQL thread skips errors, so it may lack rows: "+skipErrors)
+	}
+	return reasons
 }

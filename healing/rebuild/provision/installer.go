@@ -147,27 +147,30 @@ func (p *Installer) attempt(ctx context.Context, obs state.Observation, rebuild 
 	}
 }
 
-// Condition returns the Starting condition of a newly installed node that still waits to become the first
-// primary, or to be cloned as a replica. It returns the zero condition for any other node, and while mysqld is
-// unreachable.
-func (p *Installer) Condition(phase boot.Phase, obs state.Observation) state.Condition {
+// Condition returns the Starting condition of a new node that is initialising the cluster's data, becoming the first
+// primary, or being cloned as a replica. It returns the zero condition for any other node, and while the new node's
+// role is undecided.
+func (p *Installer) Condition(obs state.Observation) state.Condition {
+	switch phase := p.opts.Phase(); {
+	case phase == boot.PhaseBootstrapping:
+		return state.Condition{ID: state.Starting, Object: "it is initialising the cluster's data"}
+	case phase.IsFirstPrimary():
+		return state.Condition{ID: state.Starting, Object: "it is becoming the primary"}
+	case phase == boot.PhaseJoining:
+		return p.provisioningCondition()
+	case !obs.Reachable:
 	// On a host, unlike in a new container, a mysqld that is down is a fault and must not be shown as starting.
-	if !obs.Reachable {
-		return state.Condition{}
-	}
-
-	switch {
 	case phase == boot.PhaseFirstPrimary && p.opts.Raft.Primary() == nil:
 		return state.Condition{ID: state.Starting, Object: "it becomes the primary once the sidecars have a quorum"}
 	case phase == boot.PhaseProvisioning:
-		return p.ProvisioningCondition()
+		return p.provisioningCondition()
 	}
 	return state.Condition{}
 }
 
-// ProvisioningCondition returns the Starting condition of an empty server that is to be cloned as a replica. The
+// provisioningCondition returns the Starting condition of an empty server that is to be cloned as a replica. The
 // condition's text says whether the clone is running, waiting or blocked.
-func (p *Installer) ProvisioningCondition() state.Condition {
+func (p *Installer) provisioningCondition() state.Condition {
 	text := provisioningText(p.opts.Node, p.opts.Raft.State().ActiveLease(), p.blocker.Load())
 	return state.Condition{ID: state.Starting, Object: text}
 }
@@ -216,4 +219,16 @@ func blockerOf(err error, node string, lease *model.LeaseInfo) *model.Guard {
 	}
 	failed := slices.IndexFunc(refusal.Guards, func(g model.Guard) bool { return g.Verdict == model.Fail })
 	return &refusal.Guards[max(failed, 0)]
+}
+
+// Requester returns the name that the history shows as the requester of a rebuild. That is normally req.By. The
+// exception is the first clone of a new container, which the container requests automatically and without options. For
+// that request, req.By would be root, so the result is policy.ByFirstStart instead.
+func (p *Installer) Requester(req admin.RebuildRequest) string {
+	phase, _ := boot.LoadFirstStartPhase(p.opts.StateDir)
+	hasOptions := req.From != "" || req.Method != "" || len(req.Override) > 0
+	if phase == boot.PhaseJoining && req.Provision && !hasOptions {
+		return policy.ByFirstStart
+	}
+	return req.By
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"resilver/healing/node/mysqld"
+	"resilver/watchdog/model"
 	"resilver/watchdog/pass"
 	"resilver/watchdog/state"
 )
@@ -84,6 +85,15 @@ func (t *Tracker) Unverified(ctx context.Context, obs state.Observation, view st
 	}
 	crash, _ := t.Detector.Crash()
 	return state.State{Conditions: Conditions(crash, Facts{View: view})}.Get(state.CrashUnverified), nil
+}
+
+// CompleteReport adds an unverified crash of the observed server to this node's report, because mysqld may have crashed
+// and restarted since the report was made.
+func (t *Tracker) CompleteReport(ctx context.Context, self *model.PeerState, view state.View) {
+	crash, _ := t.Unverified(ctx, self.Observation, view)
+	if crash.ID != "" && !self.Report.ReportedState().Has(crash.ID) {
+		self.Report.Conditions = state.State{Conditions: self.Report.Conditions}.With(crash).Conditions
+	}
 }
 
 // RecheckSince returns the time, by the local clock, of a crash after which all rows must be compared again. That is an

@@ -93,8 +93,16 @@ func (p *plannedStop) endIfOver(obs *state.Observation) {
 	}
 }
 
-// StopPlanned reports whether mysqld is being stopped after [Reconciler.PrepareShutdown].
-func (r *Reconciler) StopPlanned() bool { return r.plannedStop.pending() }
+// WorkInProgress describes the step that a restart of this sidecar would interrupt, or returns "" if there is none.
+func (r *Reconciler) WorkInProgress() string {
+	if r.plannedStop.pending() {
+		return "mysqld is being stopped"
+	}
+	if record := r.record(); record.Stage() == state.StageDemoting || record.Restoring() != nil {
+		return record.RoleChange.Condition().Message()
+	}
+	return ""
+}
 
 // PrepareShutdown prepares the cluster for a stop of the local mysqld, and must be called right before that stop. From
 // then on no switchover promotes this node. If handOver is set, a primary switches over to a replica, and the node

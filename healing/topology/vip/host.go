@@ -208,3 +208,14 @@ func wrapError(action string, err error) error {
 	}
 	return fmt.Errorf("%s: %w", action, err)
 }
+
+// RemoveFormer removes a formerly configured virtual IP from this host. formerSetting is the previous value of
+// the configuration key node.virtual_ip. It does nothing if that value holds no address, or holds the address that is
+// still configured.
+func RemoveFormer(formerSetting string, configured config.VirtualIP) error {
+	former, err := config.ParseVirtualIP(formerSetting)
+	if err != nil || former == configured {
+		return nil //nolint:nilerr // none was saved
+	}
+	return Host{VirtualIP: former}.Remove()
+}
