@@ -1,22 +1,23 @@
-// Package sidecar is the composition root of `resilver run`. It builds every component from the configuration,
-// starts them in order and stops them in reverse order. It neither chooses nor implements remedies. It may import
-// any package except resilver-lab's.
+// Package sidecar is the composition root of `resilver run`. It builds every component from the configuration in the
+// order of dependency, starts them, and stops them in reverse order. It also adapts the requests of operators and peers.
+// A decision belongs in the package that owns its subject. It may import any package except resilver-lab's.
 //
 // A data node runs a [Sidecar], and a node without mysqld an [Arbiter]. Both embed member, which holds the peer port,
 // gossip and Raft. The types daemon and arbiterAPI serve their admin sockets.
 //
-// Start with sidecar.go and build.go, which list the components and their order. Then:
+// Start with sidecar.go, which lists the build steps and the background tasks, and pass.go, which lists what takes part
+// in a pass. If two components need each other, build the state that they share first, as with pass.Latest, or hand the
+// later one over as an argument of Run or of a poller. Then:
 //   - member.go, member_admin.go: membership of the cluster, which an arbiter has too
 //   - arbiter.go, arbiter_admin.go: a node without mysqld
-//   - healer.go, scan.go, datachecks.go, role.go, fence.go, virtualip.go, liveness.go, replication.go,
-//     logins.go, provision.go: wiring of the healing packages
+//   - build.go: the local mysqld and its service manager
+//   - healer.go, scan.go, datachecks.go, dataloss.go, role.go, fence.go, virtualip.go, liveness.go, replication.go,
+//     logins.go, provision.go, shutdown.go, backup.go, archiver.go: the other build steps
 //   - settings.go: passes the effective configuration to the components
 //   - settings_cluster.go: the cluster-wide settings that `resilver config` shows and sets
 //   - secret.go: the cluster secret of nodes in containers; gossipkey.go: rotation of the gossip key
-//   - admin.go: the commands that plan and start rebuilds; accept.go, status.go, history.go, nodes.go, restart.go and
-//     doctor*.go serve the commands of those names
-//   - backup.go: wiring of scheduled backups and of their store
-//   - shutdown.go: the switchover before a planned stop of mysqld
+//   - admin.go: the commands that plan and start rebuilds; accept.go, status.go, history.go, nodes.go, restart.go,
+//     restore.go and doctor*.go serve the commands of those names
 //   - peerapi.go, checksums.go: requests from other sidecars
 //   - metrics.go: the components' metrics, except those of gossip and Raft, which have their own
 package sidecar
