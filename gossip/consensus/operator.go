@@ -132,6 +132,8 @@ func (s *clusterState) accept(_ uint64, cmd command) commandResult {
 	if cmd.Accepted != nil {
 		s.Accepted.Position = cmd.Accepted.Position
 		s.Accepted.Divergences = cmd.Accepted.Divergences
+		s.Accepted.Unaffected = cmd.Accepted.Unaffected
+		s.Accepted.Epoch = s.Primary.epochOrZero()
 	}
 	return commandResult{Code: codeOK}
 }

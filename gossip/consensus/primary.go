@@ -54,6 +54,7 @@ func (s *clusterState) setPrimary(serial uint64, cmd command) commandResult {
 	// The epoch must increase. If the cluster was re-formed after a loss of quorum, the previous epoch may exceed
 	// serial.
 	next.Epoch = max(serial, cmd.Epoch+1)
+	next.FirstEpoch = next.Epoch
 
 	var former []string
 	if current := s.Primary; current != nil {
@@ -77,6 +78,7 @@ func (s *clusterState) carryOverPrimaryFields(next *state.PrimaryRecord, operati
 	switch {
 	case samePrimary:
 		next.Since = current.Since
+		next.FirstEpoch = current.FirstEpoch
 		next.PromotedGTIDs = current.PromotedGTIDs
 		next.EarlierRuns = current.EarlierRuns
 		if next.RoleChange == nil && !current.ChangeInProgress() {

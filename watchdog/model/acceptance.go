@@ -9,12 +9,17 @@ import (
 
 // Acceptance is an operator's decision that a node is the source of truth.
 type Acceptance struct {
-	Node string      `json:"node"`
-	By   string      `json:"by"`
-	At   state.Stamp `json:"at"`
+	Node string `json:"node"`
+	By   string `json:"by"`
+	// At is by the Raft leader's clock. It names the decision; only records of release 0.6 are ordered by it.
+	At state.Stamp `json:"at"`
+	// Epoch is that of the primary record at the decision; 0 from release 0.6.
+	Epoch uint64 `json:"epoch,omitempty" api:"-"`
 	// Position is zero, and Divergences is empty, if an older release has recorded the decision.
 	Position    AcceptedPosition `json:"position,omitzero"`
 	Divergences []Divergence     `json:"divergences,omitempty"`
+	// Unaffected has the data IDs of the nodes that were compared and are not in Divergences. It is nil from release 0.6.
+	Unaffected map[string]string `json:"unaffected,omitzero" api:"-"`
 }
 
 // AcceptedPosition is the state of the accepted server at the decision. Its times are by that node's clock.
@@ -40,6 +45,8 @@ type Divergence struct {
 	UnknownReason string `json:"unknown,omitempty"`
 	// DataID identifies the data that was compared; empty from an older release.
 	DataID string `json:"data,omitempty" api:"-"`
+	// RunID identifies the mysqld that was compared; empty from release 0.6.
+	RunID state.RunID `json:"run,omitempty" api:"-"`
 	// OwnGTIDs is all that had been written on the node itself.
 	OwnGTIDs string `json:"own,omitempty" api:"-"`
 	// AllGTIDs is GTIDs in full.
@@ -74,6 +81,16 @@ type LastWritable struct {
 	ServerUUID string      `json:"server"`
 	At         state.Stamp `json:"at"` // by the primary's clock
 	Executed   string      `json:"executed,omitempty"`
+	// Epoch is that of the primary record as the primary knew it then; 0 from release 0.6.
+	Epoch uint64 `json:"epoch,omitempty"`
+}
+
+// After reports whether w is later than other. Both must be about the same server.
+func (w LastWritable) After(other LastWritable) bool {
+	if w.Epoch != 0 && other.Epoch != 0 && w.Epoch != other.Epoch {
+		return w.Epoch > other.Epoch
+	}
+	return w.At.After(other.At.Time)
 }
 
 func (a *Acceptance) String() string {
@@ -84,7 +101,7 @@ func (a *Acceptance) String() string {
 // and the server UUID must match, and the declaration must not predate that server's promotion. It is false for a nil
 // receiver.
 func (a *Acceptance) AppliesTo(record *state.PrimaryRecord) bool {
-	return a != nil && a.Node == record.Node && a.Position.ServerUUID == record.ServerUUID && !a.At.Before(record.Since.Time)
+	return a != nil && a.Node == record.Node && a.Position.ServerUUID == record.ServerUUID && record.SincePromotion(a.Epoch, a.At)
 }
 
 // StillRuns reports whether server is the same mysqld process that the operator declared the source of truth. If so, it
@@ -117,6 +134,14 @@ func (a *Acceptance) DivergenceOf(node string) *Divergence {
 // truth. Only then does d say exactly which of its transactions are discarded. d.DataID must be set too, to identify
 // the data that was compared. d may be nil.
 func (d *Divergence) Compared() bool { return d != nil && d.UnknownReason == "" && d.DataID != "" }
+
+// RestartedSince reports whether a listed node's mysqld is another process than at the decision.
+func (a *Acceptance) RestartedSince(listed *Divergence, server *state.Observation) bool {
+	if listed.RunID != "" && server.RunID != "" {
+		return listed.RunID != server.RunID
+	}
+	return server.StartedAt.After(a.At.Time)
+}
 
 // Covers reports whether d, a list of a node's discarded transactions, still applies to that node. It no longer does
 // once a rebuild has replaced the node's data. dataID identifies the node's current data, and d.DataID the data for

@@ -18,6 +18,9 @@ type PrimaryRecord struct {
 	By         string `json:"by,omitempty"` // the operator who chose it; empty if detected automatically
 	// Epoch identifies the record, and increases with every new one.
 	Epoch uint64 `json:"index"`
+	// FirstEpoch is the epoch at which this server became the primary. It is 0 once a leader of release 0.6 has written
+	// the record.
+	FirstEpoch uint64 `json:"first_epoch,omitempty" api:"-"`
 	// PromotedGTIDs is what the server had when it became the primary; empty from older releases.
 	PromotedGTIDs string `json:"promoted_at,omitempty" api:"-"`
 	// EarlierRuns had begun before resilver promoted this server.
@@ -35,6 +38,15 @@ type PrimaryRecord struct {
 // Matches reports whether n's server is the recorded primary. p may be nil.
 func (p *PrimaryRecord) Matches(n NodeView) bool {
 	return p != nil && n.Node == p.Node && (n.ServerUUID == p.ServerUUID || n.ServerUUID == "")
+}
+
+// SincePromotion reports whether something that happened at the given epoch of the record happened after this server
+// became the primary. Its time counts only if an epoch is missing, because it may be from another host's clock.
+func (p *PrimaryRecord) SincePromotion(epoch uint64, at Stamp) bool {
+	if epoch != 0 && p.FirstEpoch != 0 {
+		return epoch >= p.FirstEpoch
+	}
+	return !at.Before(p.Since.Time)
 }
 
 // NextPrimary returns the record that should replace the current one, or nil to keep it. members lists all

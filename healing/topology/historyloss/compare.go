@@ -52,7 +52,7 @@ func (d *Detector) newComparison(primary state.NodeView, local state.Observation
 
 	// After a later promotion, treat the primary as a different server even if its UUID is unchanged.
 	// Another node was the primary in between, unobserved, and this one may have been rebuilt meanwhile.
-	if c.previous.PrimarySinceMillis != 0 && c.current.PrimarySinceMillis > c.previous.PrimarySinceMillis {
+	if before, now := c.previous.PrimarySinceMillis, c.current.PrimarySinceMillis; before != 0 && now != 0 && now != before {
 		c.previous.ServerUUID = "earlier " + c.previous.ServerUUID
 	}
 

@@ -1,6 +1,7 @@
 package historyloss
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -71,7 +72,9 @@ type Detector struct {
 	state        persistentState
 	primary      string // name of the current primary
 	lastWritable model.LastWritable
-	compareError string // see noteCompareError
+	// fromLastProbe means that lastWritable is the previous sidecar process's last probe, and has no epoch yet.
+	fromLastProbe bool
+	compareError  string // see noteCompareError
 
 	comparedAt     time.Time // last comparison of GTID sets
 	noHoldersSince time.Time // since when no other node has had what this primary lost
@@ -101,7 +104,7 @@ func New(opts Options) (*Detector, error) {
 	d := &Detector{opts: opts, file: file, startedAt: time.Now(), state: saved, lastWritable: saved.LastWritable}
 	d.committedAt = d.loggedCommitTime
 	if last, err := opts.LastSeen.LastSeen(); err == nil && last.Observation.Writable() && last.Observation.At.After(saved.LastWritable.At.Time) {
-		d.lastWritable = lastWritableOf(last.Observation)
+		d.lastWritable, d.fromLastProbe = lastWritableOf(last.Observation), true
 	}
 	return d, nil
 }
@@ -263,10 +266,7 @@ func (d *Detector) trackReportedLoss(view state.View) error {
 // nodesWithLostTransactions returns the nodes that report having transactions which this primary has lost. It also
 // reports whether all other nodes are reachable.
 func (d *Detector) nodesWithLostTransactions(view state.View) (holders []string, allReachable bool) {
-	var acceptedAt state.Stamp
-	if accepted := d.opts.Leases.State().Accepted; accepted != nil {
-		acceptedAt = accepted.At
-	}
+	accepted := d.opts.Leases.State().Accepted
 
 	allReachable = true
 	for _, name := range slices.Sorted(maps.Keys(view.Nodes)) {
@@ -281,22 +281,39 @@ func (d *Detector) nodesWithLostTransactions(view state.View) (holders []string,
 
 		// Ignore a loss from before the last `resilver accept`, which the node may not have seen yet.
 		reported := view.StateOf(name, d.opts.Node, d.opts.MaxReportAge).Get(state.HistoryLost)
-		if reported.Since.After(acceptedAt.Time) {
+		if !reported.Since.IsZero() && foundAfter(accepted, view, node, reported.Since) {
 			holders = append(holders, name)
 		}
 	}
 	return holders, allReachable
 }
 
+// foundAfter reports whether a time by the node's clock is later than the decision, which may be nil. It compares ages.
+func foundAfter(accepted *model.Acceptance, view state.View, node state.NodeView, found state.Stamp) bool {
+	if accepted == nil {
+		return true
+	}
+	source := view.Nodes[accepted.Node]
+	if accepted.Position.At.IsZero() || source.Time.IsZero() {
+		return found.After(accepted.At.Time)
+	}
+	resultsFromIt := found.Equal(accepted.At.Time) // see findDiscarded
+	return !resultsFromIt && node.AgeOf(found) < source.AgeOf(accepted.Position.At)
+}
+
 // clearRepairMarkerIfAccepted removes the marker of an unfinished row repair from the datadir dir, once an operator has
 // declared this node the source of truth. A primary has that marker if it was promoted in the middle of a repair.
 func (d *Detector) clearRepairMarkerIfAccepted(dir string) error {
-	accepted := d.opts.Leases.State().Accepted
+	cluster := d.opts.Leases.State()
+	accepted := cluster.Accepted
 	if accepted == nil || accepted.Node != d.opts.Node {
 		return nil
 	}
+	if accepted.Epoch != 0 && cluster.Primary != nil && !accepted.AppliesTo(cluster.Primary) {
+		return nil // this node has been a replica since
+	}
 
-	removed, err := datadir.RemoveRepairMarkerBefore(dir, accepted.At.Time)
+	removed, err := datadir.RemoveRepairMarkerBefore(dir, cmp.Or(accepted.Position.At, accepted.At).Time)
 	if removed {
 		d.opts.Logger.Info("an operator accepted this node's data as authoritative despite an unfinished row repair", "by", accepted.By)
 	}

@@ -183,22 +183,27 @@ func (d *Detector) withdrawDiscardIfWritten(local state.Observation) error {
 	return d.update(func(s *persistentState) { s.Losses[s.DataID] = *loss })
 }
 
-// mayHaveJoinedAfter reports whether this node may have joined the cluster after the operator ran `resilver accept`.
-// That is so if the command's result does not name this node, and this sidecar started after the command. A node that
-// was already a member would be named even if its sidecar was down. The result is false if an older release ran the
-// command, because that lists no nodes.
+// mayHaveJoinedAfter reports whether this node's data may have joined the cluster after the operator ran `resilver
+// accept`. That is so if the command's result names neither this node nor its data. A node that was already a member
+// would be named even if its sidecar was down.
 func (d *Detector) mayHaveJoinedAfter(accepted *model.Acceptance) bool {
-	listsNodes := !accepted.Position.At.IsZero()
-	named := accepted.Node == d.opts.Node || accepted.DivergenceOf(d.opts.Node) != nil
-	return listsNodes && !named && d.startedAt.After(accepted.At.Time)
+	switch {
+	case accepted.Node == d.opts.Node, accepted.DivergenceOf(d.opts.Node) != nil:
+		return false
+	case accepted.Unaffected != nil:
+		return accepted.Unaffected[d.opts.Node] != d.state.DataID
+	}
+	listsNodes := !accepted.Position.At.IsZero() // releases before 0.6 list none
+	return listsNodes && d.startedAt.After(accepted.At.Time)
 }
 
 // lossPredatesAccept reports whether the primary had already lost the transactions when the operator ran `resilver
-// accept`, which declares a node the source of truth. That is so if the loss was detected before the command. It is
-// also so if mysqld on the accepted node has not restarted since the command, because it cannot lose transactions
-// without a restart.
+// accept`, which declares a node the source of truth. That is so if mysqld on the accepted node has not restarted since
+// the command, because it cannot lose transactions without a restart. A decision that names no run of mysqld also
+// covers a loss that is dated before it.
 func (d *Detector) lossPredatesAccept(ctx context.Context, loss *model.HistoryLoss, accepted *model.Acceptance) (bool, error) {
-	if accepted.Position.StartedAt.IsZero() || !loss.Since.After(accepted.At.Time) {
+	datedBefore := accepted.Position.StartedAt.IsZero() || !loss.Since.After(accepted.At.Time)
+	if accepted.Position.RunID == "" && datedBefore {
 		return true, nil
 	}
 	_, primary, err := d.observePrimary(ctx)

@@ -21,9 +21,14 @@ func (d *Detector) trackLastWritable(view state.View, local state.Observation) e
 	switch {
 	case record.Node == d.opts.Node && local.Writable():
 		d.lastWritable = lastWritableOf(local)
+		d.lastWritable.Epoch = record.Epoch
+	case record.Node == d.opts.Node && d.fromLastProbe:
+		// This node cannot have been promoted again without a later probe.
+		d.lastWritable.Epoch = record.Epoch
 	case record.Node != d.opts.Node && writable:
-		d.lastWritable = model.LastWritable{ServerUUID: primary.ServerUUID, At: primary.Time, Executed: primary.Executed}
+		d.lastWritable = model.LastWritable{ServerUUID: primary.ServerUUID, At: primary.Time, Executed: primary.Executed, Epoch: primary.Epoch}
 	}
+	d.fromLastProbe = false
 	d.mu.Unlock()
 
 	if writable && primary.Fresh(d.opts.MaxReportAge) {

@@ -42,7 +42,7 @@ func (s Survey) Run(ctx context.Context, node string, others []string) (model.Ac
 		return model.Acceptance{}, fmt.Errorf("%s; %s", reason, hint)
 	}
 
-	accepted := model.Acceptance{Node: node, Position: model.AcceptedPosition{
+	accepted := model.Acceptance{Node: node, Unaffected: map[string]string{}, Position: model.AcceptedPosition{
 		At:         state.StampOf(primary.At),
 		ServerUUID: primary.ServerUUID,
 		RunID:      primary.RunID,
@@ -64,6 +64,8 @@ func (s Survey) Run(ctx context.Context, node string, others []string) (model.Ac
 		found.Node = name
 		if s.mustList(&found, &answers[i]) {
 			accepted.Divergences = append(accepted.Divergences, found)
+		} else {
+			accepted.Unaffected[name] = found.DataID
 		}
 	}
 	return accepted, nil
@@ -110,7 +112,7 @@ func (s Survey) askAll(ctx context.Context, nodes []string) ([]model.FailoverSta
 // ignores transactions that change no data (Dataless).
 func (s Survey) compare(node *model.FailoverStatus, primary state.Observation) (model.Divergence, error) {
 	obs := node.Observation
-	found := model.Divergence{OwnGTIDs: state.WrittenOn(obs.Executed, obs.ServerUUID)}
+	found := model.Divergence{RunID: obs.RunID, OwnGTIDs: state.WrittenOn(obs.Executed, obs.ServerUUID)}
 	if history := node.History; history != nil {
 		found.DataID = history.DataID
 	}

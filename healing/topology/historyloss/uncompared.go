@@ -34,12 +34,9 @@ func (d *Detector) findDivergedTransaction(ctx context.Context, accepted *model.
 	}
 
 	latest := model.EarlierAcceptance{At: accepted.At, Position: accepted.Position}
-	for _, decision := range append(slices.Clone(accepted.DivergenceOf(d.opts.Node).Earlier), latest) {
-		applied := decision != latest && !decision.At.After(d.state.DiscardsApplied.Time)
-		if applied {
-			continue
-		}
-
+	earlier := accepted.DivergenceOf(d.opts.Node).Earlier
+	applied := slices.IndexFunc(earlier, func(e model.EarlierAcceptance) bool { return e.At.Equal(d.state.DiscardsApplied.Time) })
+	for _, decision := range append(slices.Clone(earlier[applied+1:]), latest) {
 		beyond, err := d.originsBeyond(ctx, local, decision.Position)
 		if err != nil {
 			return "", inconclusive, err

@@ -48,8 +48,7 @@ func UpdateCrash(crash mysqld.Crash, f Facts) mysqld.Crash {
 		return crash
 	}
 
-	accepted := f.Accepted != nil && f.Accepted.Node == f.View.Self && f.Accepted.At.After(crash.DetectedAt.Time)
-	if accepted {
+	if f.acceptedSince(crash) {
 		crash.Verified = true
 		crash.PossibleLoss = false
 		return crash
@@ -72,6 +71,18 @@ func UpdateCrash(crash mysqld.Crash, f Facts) mysqld.Crash {
 		crash.PossibleLoss = true
 	}
 	return crash
+}
+
+// acceptedSince reports whether an operator has declared this node the source of truth since its crash. That is so if
+// the decision is about the mysqld that runs now.
+func (f Facts) acceptedSince(crash mysqld.Crash) bool {
+	if f.Accepted == nil || f.Accepted.Node != f.View.Self {
+		return false
+	}
+	if f.Accepted.Position.RunID != "" && f.Local.RunID != "" {
+		return f.Accepted.Position.RunID == f.Local.RunID
+	}
+	return f.Accepted.At.After(crash.DetectedAt.Time)
 }
 
 // replicasConfirm reports whether an intact replica has found its rows equal to this primary's since

@@ -101,3 +101,14 @@ func conditionIDs(conditions []state.Condition) (out []state.ID) {
 	}
 	return out
 }
+
+func TestAcceptCoversOnlyACrashBeforeItsRun(t *testing.T) {
+	for run, leaderClock := range map[state.RunID]time.Duration{"before": time.Hour, "after": -time.Hour} {
+		f := factsAt("db1")
+		f.Local.RunID = "after"
+		f.Accepted = &model.Acceptance{Node: "db1", At: state.StampOf(now.Add(leaderClock)), Position: model.AcceptedPosition{RunID: run}}
+		if got := UpdateCrash(recentCrash, f).Verified; got != (run == "after") {
+			t.Errorf("accepted %s the crash: verified is %t", run, got)
+		}
+	}
+}

@@ -37,7 +37,8 @@ func (p *failoverPlan) receivedAndKept(replica *promotion.Candidate) (gtidset.Se
 	accepted := p.consensus.Accepted
 	listed := accepted.DivergenceOf(replica.Name)
 	started := replica.Observation.StartedAt
-	if listed == nil || started.After(accepted.At.Time) || accepted.ConditionOf(replica.Name, replica.History, started) != state.DiscardedHistory {
+	if listed == nil || accepted.RestartedSince(listed, &replica.Observation) ||
+		accepted.ConditionOf(replica.Name, replica.History, started) != state.DiscardedHistory {
 		return replica.Received, nil
 	}
 

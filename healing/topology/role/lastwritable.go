@@ -3,7 +3,6 @@ package role
 import (
 	"cmp"
 	"strings"
-	"time"
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
@@ -19,24 +18,23 @@ func (p *failoverPlan) lastWritable() (last model.LastWritable) {
 		answers[p.record.Node] = p.oldPrimary
 	}
 
-	var executedAt time.Time
+	var withGTIDs model.LastWritable
 	for _, status := range answers {
 		if status.History == nil {
 			continue
 		}
 		seen := status.History.LastWritable
-		if seen.ServerUUID != p.record.ServerUUID || seen.At.Before(p.record.Since.Time) {
+		if seen.ServerUUID != p.record.ServerUUID || !p.record.SincePromotion(seen.Epoch, seen.At) {
 			continue
 		}
-		if seen.At.After(last.At.Time) {
-			last.ServerUUID = seen.ServerUUID
-			last.At = seen.At
+		if seen.After(last) {
+			last = seen
 		}
-		if seen.Executed != "" && seen.At.After(executedAt) { // gossip omits a long set
-			last.Executed = seen.Executed
-			executedAt = seen.At.Time
+		if seen.Executed != "" && seen.After(withGTIDs) { // gossip omits a long set
+			withGTIDs = seen
 		}
 	}
+	last.Executed = withGTIDs.Executed
 	return last
 }
 
