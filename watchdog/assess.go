@@ -88,6 +88,7 @@ func (l *Loop) assessmentInputs(s *pass.Snapshot) state.Inputs {
 		Current:         s.Local,
 		View:            s.View,
 		Cluster:         s.Cluster.ClusterRecord(l.opts.Node),
+		ClockSteps:      state.ClockSteps(l.startedAt, s.Now),
 		BootedAt:        l.opts.BootTime,
 		Limits:          l.opts.Limits(),
 		DataConditions:  s.DataConditions,

@@ -14,7 +14,8 @@ import (
 
 // Loop probes mysqld, decides and acts, once every interval.
 type Loop struct {
-	opts LoopOptions
+	opts      LoopOptions
+	startedAt time.Time
 
 	// mu guards all remaining fields. Methods whose name ends in Locked need it held.
 	mu sync.Mutex
@@ -60,6 +61,7 @@ func NewLoop(opts LoopOptions) (*Loop, error) {
 
 	l := &Loop{
 		opts:               opts,
+		startedAt:          time.Now(),
 		state:              initial,
 		memory:             state.RestoreMemory(saved),
 		lastReachable:      saved,

@@ -33,6 +33,8 @@ type Inputs struct {
 	PrimaryLinkDown bool
 	// BootedAt is when the host or container started, or zero if unknown.
 	BootedAt time.Time
+	// ClockSteps is the sum of the steps that the wall clock has made since the first pass.
+	ClockSteps time.Duration
 	Limits
 }
 
@@ -75,6 +77,8 @@ type ClusterRecord struct {
 type Memory struct {
 	replication faultMemory
 	previous    []Condition // conditions of the previous pass
+	findings    []findingDate
+	clockSteps  time.Duration // those of [Inputs.ClockSteps] that the dates reflect
 	uptime      uptime
 	promotion   promotion
 	stranded    stranded
@@ -123,6 +127,7 @@ func (m *Memory) RecordReadOnly(obs Observation) {
 // from earlier probes, such as when a fault began. Assess has no side effects: the caller passes the returned Memory to
 // the next call.
 func Assess(before Memory, in Inputs, now time.Time) (State, Memory) {
+	before.followClock(in.ClockSteps)
 	m := before
 	in.Current = in.Current.WithLostSettings(&in.LastReachable)
 	m.uptime = m.uptime.next(&in.LastReachable, &in.Current, in.BootedAt)
@@ -150,11 +155,7 @@ func Assess(before Memory, in Inputs, now time.Time) (State, Memory) {
 
 	in.ThreadHolders.markHeldThreads(s.Conditions)
 	in.markStrandedReceiver(s.Conditions)
-	for i, c := range s.Conditions {
-		if c.Since.IsZero() {
-			s.Conditions[i].Since = m.conditionSince(c, now)
-		}
-	}
+	m.dateConditions(s.Conditions, now)
 	m.previous = s.Conditions
 
 	// A failed probe cannot show that the node needs repointing. Remember that condition anyway, so that the delay

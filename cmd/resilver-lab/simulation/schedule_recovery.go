@@ -71,8 +71,6 @@ func (s *schedule) attend() {
 				_, _ = n.Resilver("open")
 			case s.isCalm() && n.shows(state.RowsExtra) && s.Primary().lastServer.HasRow(s.strayRow): // a repair has copied it since
 				_, _ = n.Resilver("scan")
-			case s.isCalm() && n.waitsForAWrongTime():
-				s.leaveToOperator(n, "broken-long-enough")
 			case s.cannotReplicateAfterHealing(n):
 				s.leaveToOperator(n, "breaker")
 			case s.isCalm() && n.Source() == s.Primary() && n.shows(state.ErrantTransactions) && n.isReplicating():
@@ -114,12 +112,6 @@ func (s *schedule) cannotReplicateAfterHealing(n *Node) bool {
 	}
 	return s.hasPurged && own.Reason == state.Purged && !st.Channel.ReceiverRunning && st.Channel.ReceiverErrno != 0 ||
 		s.strayRow != 0 && own.Rebuild.Method == model.MethodFlashback && st.Channel.ApplierErrno != 0
-}
-
-// waitsForAWrongTime reports whether the node's fault is dated in the future, by a clock that has been set back since.
-func (n *Node) waitsForAWrongTime() bool {
-	own := n.ownStatus()
-	return own != nil && slices.ContainsFunc(own.Conditions, func(c state.Condition) bool { return c.Since.Sub(machine.Now()) > time.Minute })
 }
 
 func (n *Node) isReplicating() bool { return n.servedSince(machine.Now().Add(-time.Second)) }
