@@ -30,6 +30,7 @@ func (l *Loop) assessSnapshot(snapshot *pass.Snapshot, primary *state.PrimaryRec
 	l.mu.Lock()
 	defer l.mu.Unlock()
 
+	skipped := l.memory.Skipped()
 	if rebuildEnded {
 		l.verifiedSeries = verified
 		l.recordRebuildEndLocked(lastRebuild, now)
@@ -38,6 +39,9 @@ func (l *Loop) assessSnapshot(snapshot *pass.Snapshot, primary *state.PrimaryRec
 	previous := l.state
 	inputs.LastReachable = l.lastReachable
 	l.state, l.memory = state.Assess(l.memory, inputs, now)
+	if l.memory.Skipped() != skipped && l.opts.SaveSkips != nil {
+		l.opts.SaveSkips(l.memory.Skipped())
+	}
 
 	// The assessed lag is more reliable than the one that the server reports.
 	if obs.Source() != nil && l.state.Lag.Known {
@@ -91,6 +95,7 @@ func (l *Loop) assessmentInputs(s *pass.Snapshot) state.Inputs {
 		ClockSteps:      state.ClockSteps(l.startedAt, s.Now),
 		BootedAt:        l.opts.BootTime,
 		Limits:          l.opts.Limits(),
+		DataID:          s.DataID,
 		DataConditions:  s.DataConditions,
 		ThreadHolders:   s.ThreadHolders,
 		LeftBehind:      s.LeftBehind,

@@ -63,7 +63,7 @@ func NewLoop(opts LoopOptions) (*Loop, error) {
 		opts:               opts,
 		startedAt:          time.Now(),
 		state:              initial,
-		memory:             state.RestoreMemory(saved),
+		memory:             state.RestoreMemory(saved, opts.SavedSkips),
 		lastReachable:      saved,
 		lastReachableState: initial,
 		verifiedSeries:     callOptional(opts.VerifiedSeries),

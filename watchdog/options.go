@@ -91,6 +91,10 @@ type LoopOptions struct {
 	SavedRemedies model.RemedyHistory
 	// SaveRemedies is called whenever the history changes. It must not block.
 	SaveRemedies func(model.RemedyHistory)
+	// SavedSkips is the finding that the previous sidecar process saved. SaveSkips is called whenever it changes, and
+	// must not block.
+	SavedSkips state.SkippedTransactions
+	SaveSkips  func(state.SkippedTransactions)
 	// SavedObservation is the last successful probe of the previous sidecar process.
 	SavedObservation state.Observation
 	// SaveObservation is called after each successful probe. It must not block.

@@ -32,6 +32,8 @@ func (s *Snapshot) Role() state.RoleVerdict {
 
 // Facts are the latest results of the sidecar's other components, and what a pass reads from the disks.
 type Facts struct {
+	// DataID identifies the data that mysqld runs on; empty if unknown.
+	DataID string
 	// DataConditions are the problems that background checks have found in this node's data.
 	DataConditions []state.Condition
 	Rows           RowComparison

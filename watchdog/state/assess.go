@@ -12,6 +12,8 @@ type Inputs struct {
 	LastReachable Observation
 	View          View
 	Cluster       ClusterRecord
+	// DataID identifies the server's data, and changes with a clone. It is empty if unknown.
+	DataID string
 	// DataConditions are data problems found by the schema check, row scans and history loss detection. Replication may
 	// run without an error despite them.
 	DataConditions []Condition
@@ -85,14 +87,15 @@ type Memory struct {
 	ackWait     ackWait
 	evidence    evidence
 	skips       skipDetector
+	skipped     SkippedTransactions
 	catchingUp  bool // true from a successful rebuild until the replica has caught up
 }
 
 // RestoreMemory returns the initial history for [Assess] after a restart of the sidecar. It is built from the last
 // probe that the previous sidecar process saved. It restores the replica's lag, and what is needed to recognise a
-// promotion: whether the server was read-only, and which replicas it had.
-func RestoreMemory(last Observation) Memory {
-	var m Memory
+// promotion: whether the server was read-only, and which replicas it had. skipped is the saved [Memory.Skipped].
+func RestoreMemory(last Observation, skipped SkippedTransactions) Memory {
+	m := Memory{skipped: skipped}
 	if src := last.Source(); src != nil {
 		m.replication.backlog.initialLag = src.Lag.Behind
 		if !last.At.IsZero() {
@@ -111,10 +114,13 @@ func (m *Memory) RecordRebuild() {
 	m.catchingUp = true
 }
 
-// RecordDataReplaced notes that a clone has replaced the node's data: it forgets that replication had skipped
-// transactions. Only a clone makes up for skipped transactions. Repairing single rows or rolling back errant
-// transactions does not.
-func (m *Memory) RecordDataReplaced() { m.skips = skipDetector{} }
+// RecordDataReplaced notes that a clone has replaced the node's data. That ends a finding of skipped transactions which
+// does not name its data.
+func (m *Memory) RecordDataReplaced() {
+	if m.skipped.DataID == "" {
+		m.skipped = SkippedTransactions{}
+	}
+}
 
 // RecordReadOnly makes the server count as having been a replica, because resilver has just set it read-only. obs is
 // the last probe before that change. If someone now makes the server writable again, resilver recognises a promotion
@@ -183,8 +189,7 @@ func (m *Memory) assessReplication(in *Inputs, now time.Time) State {
 	s.Role = verdict.Role
 	s.hasSource = len(obs.Sources) > 0
 
-	m.skips = m.skips.next(&obs, primary, now)
-	s = s.With(m.skips.conditions()...)
+	s = s.With(m.skipConditions(&obs, in.DataID, primary, now)...)
 	if leftover != nil {
 		s = s.With(Condition{ID: LeftoverSource, Source: leftover.Address()}.withDialect(&in.Current))
 	}

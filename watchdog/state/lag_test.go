@@ -164,7 +164,7 @@ func TestNewestOf(t *testing.T) {
 
 // TestLagSurvivesASidecarRestart checks that the saved lag applies until the replica has caught up.
 func TestLagSurvivesASidecarRestart(t *testing.T) {
-	m := RestoreMemory(observation(estimate(time.Minute)))
+	m := RestoreMemory(observation(estimate(time.Minute)), SkippedTransactions{})
 	for _, s := range []lagStep{{0, observation(), 11, "", "", 60}, {5, observation(), 12, "", "", 65}, {6, observation(having(11)), 12, "", "", 1}, {7, observation(having(12)), 12, "", "", 0}} {
 		var d assessed
 		if d, m = diagnose(m, s.seen, s.facts(), clock(s.at), Limits{}); d.Lag.Behind != time.Duration(s.lag)*time.Second {
@@ -200,7 +200,7 @@ func TestLagIncludesAnOutageOfTheHost(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			saved := observation(estimate(10 * time.Second))
 			saved.At = clock(0)
-			m := RestoreMemory(saved).replication
+			m := RestoreMemory(saved, SkippedTransactions{}).replication
 
 			for _, step := range c.steps {
 				primary := step.facts()

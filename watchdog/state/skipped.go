@@ -22,8 +22,43 @@ type skipDetector struct {
 	sampled    gtidset.Set // all that were known then; any other one is later in the replication stream
 	bypassedAt time.Time   // since when the applier has been past awaited, or zero
 
-	skipped gtidset.Set // the finding
-	server  string      // the UUID of the server that it concerns
+	skipped gtidset.Set // the result
+}
+
+// SkippedTransactions is the finding that a replica has skipped transactions. No later probe can show that again, so it
+// is saved. It stays until a clone replaces the data, or an operator replaces or promotes the server. It stays even if a
+// reconnect fetches the transactions, because their old rows then overwrite newer ones.
+type SkippedTransactions struct {
+	// DataID names the data that lacks them. The finding applies again if a rollback restores that data.
+	DataID     string `json:"data"`
+	ServerUUID string `json:"server"`
+	GTIDs      string `json:"gtids"`
+}
+
+// appliesTo reports whether the finding is about the given data. An unknown ID counts as the same.
+func (f SkippedTransactions) appliesTo(dataID string) bool {
+	return f.GTIDs != "" && (f.DataID == "" || dataID == "" || f.DataID == dataID)
+}
+
+// Skipped returns the finding that must be saved; it is zero if there is none.
+func (m *Memory) Skipped() SkippedTransactions { return m.skipped }
+
+// skipConditions updates the finding with the probe obs, and returns [TransactionsSkipped] if it applies.
+func (m *Memory) skipConditions(obs *Observation, dataID string, primary PrimaryFacts, now time.Time) []Condition {
+	promoted := obs.Source() == nil && obs.Writable()
+	replaced := obs.Reachable && obs.ServerUUID != m.skipped.ServerUUID
+	if m.skipped.appliesTo(dataID) && (promoted || replaced) {
+		m.skipped = SkippedTransactions{}
+	}
+
+	if !m.skipped.appliesTo(dataID) {
+		if m.skips = m.skips.next(obs, primary, now); m.skips.skipped.IsEmpty() {
+			return nil
+		}
+		m.skipped = SkippedTransactions{DataID: dataID, ServerUUID: obs.ServerUUID, GTIDs: m.skips.skipped.String()}
+		m.skips = skipDetector{}
+	}
+	return []Condition{{ID: TransactionsSkipped, Quoted: WholeLine(m.skipped.GTIDs)}}
 }
 
 // replicaGTIDs are the sets of one probe.
@@ -34,18 +69,10 @@ type replicaGTIDs struct {
 	primary   gtidset.Set // empty if unknown
 }
 
-// next returns the detector updated with the probe obs. The detector finds transactions that a MySQL replica has
-// skipped without an error. Once found, they stay in d.skipped until a clone replaces the data, or an operator replaces
-// or promotes the server. They stay there even if a reconnect fetches them later, because their old rows then overwrite
-// newer ones.
+// next returns the detector updated with the probe obs.
 func (d skipDetector) next(obs *Observation, primary PrimaryFacts, now time.Time) skipDetector {
 	src := obs.Source()
-	promoted := src == nil && obs.Writable()
-	replaced := obs.Reachable && obs.ServerUUID != d.server
-
 	switch {
-	case !d.skipped.IsEmpty() && !promoted && !replaced:
-		return d
 	case obs.Flavor != mysql, src == nil, src.Applier.Running != ThreadRunning:
 		return skipDetector{}
 	case !src.AutoPosition: // file positions may start at any GTID
@@ -63,9 +90,7 @@ func (d skipDetector) next(obs *Observation, primary PrimaryFacts, now time.Time
 		return skipDetector{}
 	}
 
-	next := d.search(sets, src, primary, now)
-	next.server = obs.ServerUUID
-	return next
+	return d.search(sets, src, primary, now)
 }
 
 // search looks for transactions that the replica has skipped without an error, and returns the updated detector. It
@@ -103,14 +128,6 @@ func (d skipDetector) search(sets replicaGTIDs, src *SourceStatus, primary Prima
 		return skipDetector{skipped: awaited}
 	}
 	return next
-}
-
-// conditions returns [TransactionsSkipped] if the replica was found to have skipped transactions.
-func (d skipDetector) conditions() []Condition {
-	if d.skipped.IsEmpty() {
-		return nil
-	}
-	return []Condition{{ID: TransactionsSkipped, Quoted: WholeLine(d.skipped.String())}}
 }
 
 // hasReadAllRelayLog reports whether the SQL thread has read the whole relay log. Only the text of the thread's state

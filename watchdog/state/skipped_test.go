@@ -97,17 +97,17 @@ func TestSkipDetector(t *testing.T) {
 		}, ""},
 		"file positions": {[]skipProbe{{executed: "P:1-7", retrieved: "P:1-8", idle: true, change: filePositions}}, ""},
 	} {
-		var detector skipDetector
+		var m Memory
 		now := time.Unix(1e9, 0)
 		for _, probe := range c.probes {
 			obs, primary := probe.build()
 			for range 60 {
 				now = now.Add(time.Second)
-				detector = detector.next(&obs, primary, now)
+				m.skipConditions(&obs, "", primary, now)
 			}
 		}
 
-		got := strings.NewReplacer(primaryUUID, "P", otherUUID, "X").Replace(detector.skipped.String())
+		got := strings.NewReplacer(primaryUUID, "P", otherUUID, "X").Replace(m.Skipped().GTIDs)
 		if got != c.want {
 			t.Errorf("%s: found %q, want %q", name, got, c.want)
 		}
@@ -115,7 +115,7 @@ func TestSkipDetector(t *testing.T) {
 }
 
 func TestWorkerThatRetriesHasNotSkipped(t *testing.T) {
-	var detector skipDetector
+	var m Memory
 	for second := range 600 {
 		probe := skipProbe{executed: "P:1-7:9-20", retrieved: "P:1-20", owned: "P:8"}
 		switch {
@@ -126,9 +126,27 @@ func TestWorkerThatRetriesHasNotSkipped(t *testing.T) {
 		}
 
 		obs, primary := probe.build()
-		detector = detector.next(&obs, primary, time.Unix(int64(second), 0))
-		if found := detector.conditions(); found != nil {
+		if found := m.skipConditions(&obs, "", primary, time.Unix(int64(second), 0)); found != nil {
 			t.Fatalf("after %d s: %+v", second, found)
+		}
+	}
+}
+
+func TestSkippedTransactionsStayWithTheirData(t *testing.T) {
+	var m Memory
+	obs, primary := skipProbe{executed: "P:1-7", retrieved: "P:1-8", idle: true}.build()
+	for second := range 60 {
+		m.skipConditions(&obs, "old", primary, clock(second))
+	}
+
+	m = RestoreMemory(obs, m.Skipped())
+	obs, primary = skipProbe{executed: "P:1-9", retrieved: "P:1-9", idle: true}.build()
+	for _, dataID := range []string{"", "old", "clone", "old"} {
+		if dataID == "clone" {
+			m.RecordDataReplaced()
+		}
+		if found := m.skipConditions(&obs, dataID, primary, clock(60)); (found == nil) != (dataID == "clone") {
+			t.Errorf("data %q: %+v", dataID, found)
 		}
 	}
 }

@@ -30,6 +30,7 @@ func (s *Sidecar) buildLoop() (err error) {
 	last, _ := s.recorder.LastSeen() // the recorder has logged the error
 	s.retention = retention.New(s.server, s.opts.Logger)
 	remedies := statedir.Open[model.RemedyHistory](s.files, statedir.RemediesFile)
+	skips := statedir.Open[state.SkippedTransactions](s.files, statedir.SkippedFile)
 
 	s.loop, err = watchdog.NewLoop(watchdog.LoopOptions{
 		Node:      s.cfg.Node.Name,
@@ -55,6 +56,8 @@ func (s *Sidecar) buildLoop() (err error) {
 
 		SavedRemedies:    remedies.Get(),
 		SaveRemedies:     remedies.Set,
+		SavedSkips:       skips.Get(),
+		SaveSkips:        skips.Set,
 		SavedObservation: last.Observation,
 		SaveObservation:  s.recorder.RecordProbe,
 		VerifiedSeries:   s.instance.VerifiedSeries,
@@ -74,6 +77,7 @@ func (s *Sidecar) facts() func() pass.Facts {
 
 	return func() pass.Facts {
 		return pass.Facts{
+			DataID:         s.historyLoss.DataID(),
 			DataConditions: slices.Concat(s.missingDataConditions(), nonNilConditions(s.errantDetector.DataCondition())),
 			Rows:           s.scanner.Comparison(),
 			Dataless:       s.datalessGTIDs(),

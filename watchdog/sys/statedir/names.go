@@ -53,6 +53,8 @@ var (
 		consequence: "after a restart the sidecar does not show schema differences until its next check"})
 	SessionsFile = register(Name{file: "sessions-ended.json",
 		consequence: "replicas may have to log in again"})
+	SkippedFile = register(Name{file: "skipped.json", wait: ShortTimeout, removeIfEmpty: true,
+		consequence: "after a restart of the sidecar only a scan finds that replication has skipped transactions"})
 	SourceFile = register(Name{file: "source.json", wait: ShortTimeout,
 		consequence: "a replica that misses a role change may keep replicating through the former primary"})
 	VerifiedSeriesFile = register(Name{file: "proven.json", wait: SyncTimeout,
