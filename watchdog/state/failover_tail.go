@@ -28,6 +28,8 @@ type TailEvidence struct {
 	FencedAt time.Time
 	// UnprotectedAt is when that server was last found able to complete commits without semi-sync; zero if unknown.
 	UnprotectedAt time.Time
+	// LeaseEnd is when that server's last primary lease ended, by its own clock; zero if unknown.
+	LeaseEnd time.Time
 	// SkippedAcks is true if that server has completed commits without an acknowledgement, and got none afterwards.
 	SkippedAcks bool
 }
@@ -50,7 +52,10 @@ func (e TailEvidence) Refutes(f *Failover, missing Missing) bool {
 // waiting commit, shut the server down, turned semi-sync off, or made the server writable after it was fenced. The
 // other nodes do not see any of that.
 func (e TailEvidence) mayHaveSkippedSemiSync(f *Failover) bool {
-	return e.SkippedAcks || e.UnprotectedAt.After(f.LastAliveAt.Time)
+	// LastAliveAt is by another host's clock. The last renewal of the lease is by this one's.
+	renewedAt := e.LeaseEnd.Add(-(&PrimaryLease{FailoverAfter: e.FailoverAfter}).TTL())
+	sinceRenewal := !e.LeaseEnd.IsZero() && e.UnprotectedAt.After(renewedAt)
+	return e.SkippedAcks || sinceRenewal || e.UnprotectedAt.After(f.LastAliveAt.Time)
 }
 
 // NeverAcknowledged reports whether no client received an OK for the errant transactions in span, because they were

@@ -54,3 +54,13 @@ func TestNeverAcknowledged(t *testing.T) {
 		}
 	}
 }
+
+func TestSlowClockDoesNotHideCommitsWithoutSemiSync(t *testing.T) {
+	failover := &Failover{Lossless: true, LastAliveAt: StampOf(clock(3600))}
+	for unprotectedAt, want := range map[int]bool{-5: false, 2: true} {
+		e := TailEvidence{FailoverAfter: 10 * time.Second, LeaseEnd: clock(7), UnprotectedAt: clock(unprotectedAt)}
+		if got := e.Refutes(failover, Missing{Transactions: 1}); got != want {
+			t.Errorf("unprotected %d s after the last renewal: refuted is %t", unprotectedAt, got)
+		}
+	}
+}

@@ -267,6 +267,9 @@ func (h *LeaseHolder) FencedAt() time.Time {
 	return time.Now().Add(h.combinedState().FencedAt - h.opts.Clock())
 }
 
+// LeaseEnd returns when the last lease ends or has ended. Without one since the host booted, that is the boot.
+func (h *LeaseHolder) LeaseEnd() time.Time { return time.Now().Add(h.remaining()) }
+
 // UnprotectedAt returns when a probe last found that clients could receive an OK for a commit without any replica's
 // acknowledgement. It is zero if that has not happened since the host booted, or if the replicas have since received
 // those commits (see [LeaseHolder.NoteReplicasCaughtUp]).

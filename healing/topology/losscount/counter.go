@@ -163,6 +163,7 @@ func (c *Counter) tailEvidence(self state.Observation) (state.TailEvidence, erro
 		Self:          self,
 		FencedAt:      c.LeaseHolder.FencedAt(),
 		UnprotectedAt: c.LeaseHolder.UnprotectedAt(),
+		LeaseEnd:      c.LeaseHolder.LeaseEnd(),
 		SkippedAcks:   skippedAcks,
 	}
 
