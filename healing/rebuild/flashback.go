@@ -143,6 +143,7 @@ func (r *Rebuild) beginFlashback(ctx context.Context) error {
 		j.Flashback.Begun = true
 		j.PreviousAccess = &access
 		j.OfflineSince = state.StampOf(time.Now())
+		j.OfflineRun = obs.RunID
 	})
 }
 

@@ -227,6 +227,11 @@ func (r *Rebuild) requestLease(ctx context.Context) error {
 // setLease stores the cluster's rebuild lease in r, and its token and cluster id in the in-memory journal. It also sets
 // the rebuild's start time, if that is unset. The next journal write saves these values.
 func (r *Rebuild) setLease(lease model.Lease) {
+	failovers := []uint64{}
+	for _, change := range r.opts.Leases.State().Failovers {
+		failovers = append(failovers, change.StartEpoch)
+	}
+
 	r.mu.Lock()
 	defer r.mu.Unlock()
 
@@ -236,6 +241,7 @@ func (r *Rebuild) setLease(lease model.Lease) {
 	r.journal.Record.Token = lease.Token()
 	if r.journal.Record.Started.IsZero() {
 		r.journal.Record.Started = state.StampOf(time.Now())
+		r.journal.EarlierFailovers = failovers
 	}
 }
 

@@ -272,7 +272,7 @@ func (r *Rebuild) gtidReuseProblem(primary state.Observation) (string, error) {
 	}
 	for _, change := range r.opts.Leases.State().Failovers {
 		failover := change.Failover
-		if failover == nil || failover.PromotedGTIDs == "" || failover.WritableAt.Before(r.journal.Record.Started.Time) {
+		if failover == nil || failover.PromotedGTIDs == "" || r.journal.StartedAfter(change) {
 			continue
 		}
 

@@ -31,6 +31,9 @@ func TestCloneIsDiscardedIfFailedPrimaryWritesAgain(t *testing.T) {
 		r := newRebuildWithLease(t, &fakeCluster{})
 		failover := &state.Failover{PromotedGTIDs: "0-1-90", WritableAt: state.StampOf(time.Now().Add(c.failoverAfterStart))}
 		r.opts.Leases = leasesWithFailover{change: state.RoleChange{From: "db1", FromServer: "server-id:1", Failover: failover}}
+		if c.failoverAfterStart < 0 {
+			r.journal.EarlierFailovers = []uint64{0}
+		}
 
 		problem, err := r.gtidReuseProblem(state.Observation{Flavor: "mariadb", Executed: c.logged})
 		if err != nil || (problem != "") != c.discarded {

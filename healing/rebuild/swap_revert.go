@@ -180,16 +180,11 @@ func (r *Rebuild) releaseDeadServer(ctx context.Context) error {
 // as a former primary, that was read-only through SET GLOBAL alone. If its service manager cannot start it
 // read-only, it accepts writes until this call. A server that was made writable without a restart stays writable.
 func (r *Rebuild) restoreReadOnly(ctx context.Context) {
-	const startTimePrecision = 2 * time.Second
-
 	previous := r.journal.PreviousAccess
 	obs := r.opts.Server.Observe(ctx)
 	lostReadOnly := (previous.ReadOnly && !obs.ReadOnly) || (previous.SuperReadOnly && !obs.SuperReadOnly)
-	if !obs.Reachable || !lostReadOnly {
+	if !obs.Reachable || !lostReadOnly || !r.journal.RestartedSinceOffline(obs) {
 		return
-	}
-	if obs.StartedAt.Before(r.journal.OfflineSince.Add(-startTimePrecision)) {
-		return // it has not restarted
 	}
 
 	if err := r.opts.Server.SetReadOnly(ctx, false); err != nil {

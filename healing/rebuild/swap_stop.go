@@ -186,6 +186,7 @@ func (r *Rebuild) takeOffline(ctx context.Context) error {
 		return err
 	}
 
+	run := r.opts.Server.Observe(ctx).RunID
 	access, err := r.opts.Server.AccessState(ctx)
 	if err != nil {
 		return err
@@ -199,6 +200,7 @@ func (r *Rebuild) takeOffline(ctx context.Context) error {
 	err = r.updateJournal(func(j *journal.Journal) {
 		j.PreviousAccess = &access
 		j.OfflineSince = state.StampOf(time.Now())
+		j.OfflineRun = run
 		j.OfflineCount++
 	})
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/node/service"
@@ -24,6 +25,9 @@ type CopyInfo struct {
 	Record model.Record `json:"record"`
 	Request
 	OldServer
+	// EarlierFailovers has the StartEpoch of each failover that had ended when the rebuild started. It is nil from
+	// release 0.6.
+	EarlierFailovers []uint64 `json:"earlier_failovers,omitzero"`
 
 	// Staged is the clone's directory. It is set at the end of the stage step.
 	Staged datadir.Ref `json:"staged"`
@@ -222,4 +226,12 @@ func rename(from, to string) error {
 		return fmt.Errorf("rename the clone's metadata file: %w", err)
 	}
 	return statedir.Sync(filepath.Dir(to))
+}
+
+// StartedAfter reports whether a failover had ended when the rebuild started.
+func (c *CopyInfo) StartedAfter(failover state.RoleChange) bool {
+	if c.EarlierFailovers != nil {
+		return slices.Contains(c.EarlierFailovers, failover.StartEpoch)
+	}
+	return failover.Failover.WritableAt.Before(c.Record.Started.Time)
 }

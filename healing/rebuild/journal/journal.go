@@ -34,6 +34,8 @@ type SwapState struct {
 	PreviousAccess *mysql.AccessState `json:"closed"`
 	// OfflineSince is when the server stopped serving clients.
 	OfflineSince state.Stamp `json:"away"`
+	// OfflineRun is the mysqld that ran then; empty from release 0.6.
+	OfflineRun state.RunID `json:"offline_run,omitempty"`
 	// Dead is true if mysqld was down when the stop step began, or no longer starts. There is then no
 	// server to take offline or shut down, and a revert does not wait for one.
 	Dead bool `json:"dead"`
@@ -55,6 +57,16 @@ type Flashback struct {
 	OriginalGTIDs string `json:"had"`    // the server's full GTID set before the flashback
 	Begun         bool   `json:"begun"`  // once set, recovery completes the flashback
 	Undone        bool   `json:"undone"` // the row changes have been rolled back
+}
+
+// RestartedSinceOffline reports whether the observed mysqld is another process than the one that was taken offline.
+func (s *SwapState) RestartedSinceOffline(obs state.Observation) bool {
+	const startTimePrecision = 2 * time.Second
+
+	if s.OfflineRun != "" && obs.RunID != "" {
+		return s.OfflineRun != obs.RunID
+	}
+	return !obs.StartedAt.Before(s.OfflineSince.Add(-startTimePrecision))
 }
 
 // RebuiltUUID returns the server_uuid of the rebuilt server.
