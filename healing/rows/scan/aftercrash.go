@@ -56,6 +56,12 @@ func (s *Scanner) requestAfterCrash() {
 		return
 	}
 
+	for _, t := range s.stored.Tables {
+		if t.VerifiedAt.After(time.Now()) || t.Began.After(time.Now()) { // from before the clock was set back
+			t.VerifiedAt, t.Began, t.After = state.Stamp{}, state.Stamp{}, nil
+		}
+	}
+
 	s.crashRetryAt = time.Now().Add(crashRetry)
 	s.requests = append(s.requests, &request{by: "resilver", at: state.StampOf(crash.Since), afterCrash: true})
 	// If a repaired row differs again now, the crash explains that, and it is no sign of writes on this replica.

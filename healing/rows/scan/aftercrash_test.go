@@ -128,3 +128,24 @@ func TestEarlierSkipExemptsNoTableAfterCrash(t *testing.T) {
 		})
 	}
 }
+
+func TestComparisonFromBeforeAClockStepIsRepeatedAfterCrash(t *testing.T) {
+	withScanner(t, 1, func(t *testing.T, m *fakeCluster, s *Scanner) {
+		letScansRun()
+		s.mu.Lock()
+		for _, table := range s.stored.Tables {
+			table.VerifiedAt.Time = time.Now().Add(50 * time.Second)
+		}
+		s.mu.Unlock()
+
+		crashed := time.Now()
+		m.change(func(here comparetest.Rows) {
+			m.crash = AfterCrash{Since: crashed, PrimaryUnverified: true}
+			here[7]++
+		})
+		pause(5 * time.Minute)
+		if s.DataCondition() == nil {
+			t.Errorf("the difference was not found; equal since %s", s.EqualSince())
+		}
+	})
+}

@@ -42,7 +42,8 @@ func CrashedPrimary(view state.View) state.Condition {
 func UpdateCrash(crash mysqld.Crash, f Facts) mysqld.Crash {
 	if !f.isPrimary() {
 		crash.PossibleLoss = false // the primary that replaced this node is authoritative
-		if f.Scan.EqualSince.After(crash.DetectedAt.Time) && CrashedPrimary(f.View).ID == "" {
+		// A comparison that is dated in the future is from before the clock was set back.
+		if equal := f.Scan.EqualSince; equal.After(crash.DetectedAt.Time) && !equal.After(f.Now) && CrashedPrimary(f.View).ID == "" {
 			crash.Verified = true
 		}
 		return crash
@@ -105,7 +106,7 @@ func (f Facts) replicasConfirm(crash mysqld.Crash) (confirmed, possible bool) {
 			// This replica's rows prove nothing about the primary's.
 		default:
 			possible = true
-			if !node.RowsVerifiedAt.IsZero() && node.AgeOf(node.RowsVerifiedAt) < sinceCrash {
+			if at := node.RowsVerifiedAt; !at.IsZero() && !at.After(node.Time.Time) && node.AgeOf(at) < sinceCrash {
 				confirmed = true
 			}
 		}

@@ -69,6 +69,8 @@ func TestCrashConditionsLastUntilRowsAreVerified(t *testing.T) {
 		"a primary whose replica compared before the crash":        {factsAt("db1").withNode("db2", verifiedAgo(2*time.Minute)), warned},
 		"a primary whose replica compared since the crash":         {factsAt("db1").withNode("db2", verifiedAgo(time.Second)), nil},
 		"a primary whose crashed replica compared since the crash": {factsAt("db1", "db2").withNode("db2", verifiedAgo(time.Second)), warned},
+		"compared before the clock was set back":                   {factsAt("db2").withScan(pass.RowComparison{EqualSince: now.Add(time.Hour)}), unverified},
+		"a primary whose replica's clock was set back":             {factsAt("db1").withNode("db2", verifiedAgo(-time.Hour)), warned},
 		"all crashed":                       {factsAt("db1", "db2", "db3"), []state.ID{state.CrashPossibleLoss}},
 		"all crashed but one that is down":  {factsAt("db1", "db2").withNode("db3", func(n *state.NodeView) { n.Alive = false }), warned},
 		"an operator has accepted its data": {accepted, nil},
