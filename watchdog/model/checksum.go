@@ -52,14 +52,9 @@ type Chunk struct {
 	Data []Row `json:"data,omitempty"`
 }
 
-// Values of [Chunk.Hash]. The empty name selects a slow hash function.
-const (
-	// HashCRC is a fast hash. It implies support for all ordered key types and for MySQL's generated primary keys,
-	// visible or not.
-	HashCRC = "crc32 2"
-	// HashLegacy is the same function as named by the previous release, which supports fewer key types.
-	HashLegacy = "crc32"
-)
+// HashCRC names the hash function of all checksums. Requests and chunks must carry the name, because release 0.6 reads
+// it and uses another function without it.
+const HashCRC = "crc32 2"
 
 // TooManyRows is the [Chunk.Rows] of a range that has so many more rows than on the primary that reading timed out.
 const TooManyRows = -2

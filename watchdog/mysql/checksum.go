@@ -122,12 +122,7 @@ func (ss *session) checksumRanges(ctx context.Context, request model.ChecksumReq
 	deadline := time.Now().Add(budget)
 	hardDeadline := time.Now().Add(maxSnapshotAge) // never extended, unlike deadline
 
-	hash := request.Hash
-	if hash != model.HashCRC && hash != model.HashLegacy {
-		// Only a later release can ask for an unknown function. Every release knows SHA-256, which "" selects.
-		hash = ""
-	}
-	layouts := ss.newLayoutReader(hash)
+	layouts := ss.newLayoutReader()
 	tables := make([]model.TableName, len(request.Ranges))
 	for i, keyRange := range request.Ranges {
 		tables[i] = keyRange.TableName
@@ -290,7 +285,7 @@ func (l *tableLayout) checksum(after, upto model.Key, query func(what, text stri
 		After:           after,
 		Upto:            upto,
 		ColumnSignature: l.columnSignature,
-		Hash:            l.hash,
+		Hash:            model.HashCRC,
 		Keyless:         len(l.key) == 0,
 	}
 	from, err := l.fromRangeClause(after, upto)

@@ -101,11 +101,8 @@ func checkOnlyVirtualColumns(t *testing.T, p *pair, s *Server) {
 	t.Helper()
 	p.source.mustExec(t, "CREATE TABLE cmp.computed (v INT AS (1) VIRTUAL)", "INSERT INTO cmp.computed VALUES (), ()")
 	ranges := []model.TableRange{{TableName: model.TableName{Schema: "cmp", Table: "computed"}}}
-	for _, hash := range []string{"", model.HashLegacy, model.HashCRC} {
-		batch, err := s.Checksums(t.Context(), model.ChecksumRequest{Hash: hash, Ranges: ranges})
-		if err != nil || len(batch.Chunks) != 1 || batch.Chunks[0].Rows != 2 {
-			t.Errorf("by %q: %+v, %v", hash, batch, err)
-		}
+	if batch, err := s.Checksums(t.Context(), model.ChecksumRequest{Ranges: ranges}); err != nil || len(batch.Chunks) != 1 || batch.Chunks[0].Rows != 2 {
+		t.Errorf("%+v, %v", batch, err)
 	}
 
 	if p == &lab.pair { // only MySQL allows a generated primary key

@@ -21,14 +21,12 @@ const (
 // layoutReader reads each table's layout once, and those of many tables together.
 type layoutReader struct {
 	ss      *session
-	hash    string
 	layouts map[model.TableName]*tableLayout // nil for a table that a batch could not read
 }
 
-// newLayoutReader returns a reader that caches the layouts (columns and primary keys) of tables. The parameter hash
-// names the hash function for the tables' checksums.
-func (ss *session) newLayoutReader(hash string) *layoutReader {
-	return &layoutReader{ss: ss, hash: hash, layouts: map[model.TableName]*tableLayout{}}
+// newLayoutReader returns a reader that caches the layouts (columns and primary keys) of tables.
+func (ss *session) newLayoutReader() *layoutReader {
+	return &layoutReader{ss: ss, layouts: map[model.TableName]*tableLayout{}}
 }
 
 // read returns a table's layout (its columns and primary key), or errNoTable. The parameter upcoming lists this table
@@ -45,7 +43,7 @@ func (r *layoutReader) read(ctx context.Context, table model.TableName, upcoming
 
 	// A table that the batch did not find may still exist, with its name in different letter case. Only the server
 	// knows whether that is the same table, so ask for this one alone.
-	layout, err := r.ss.readLayout(ctx, table, r.hash)
+	layout, err := r.ss.readLayout(ctx, table)
 	r.layouts[table] = layout
 	return layout, err
 }
@@ -67,13 +65,13 @@ func (r *layoutReader) readBatch(ctx context.Context, schema string, upcoming []
 		return nil
 	}
 
-	definitions, err := r.ss.readTableDefinitions(ctx, r.hash, schema, names)
+	definitions, err := r.ss.readTableDefinitions(ctx, schema, names)
 	if err != nil {
 		return err
 	}
 	for _, name := range names {
 		table := model.TableName{Schema: schema, Table: name}
-		layout, err := definitions[name].buildLayout(table, r.hash)
+		layout, err := definitions[name].buildLayout(table)
 		if err != nil {
 			layout = nil // r.read retries this table alone, so that its error does not affect the others
 		}
@@ -82,26 +80,23 @@ func (r *layoutReader) readBatch(ctx context.Context, schema string, upcoming []
 	return nil
 }
 
-// reuseOrReadLayout returns a table's layout (its columns and primary key). The parameter hash names the hash function
-// for the table's checksums. The parameter cached is an earlier result, or nil. It is returned if it is for the same
-// table and hash function; otherwise the server is asked.
-func (ss *session) reuseOrReadLayout(ctx context.Context, cached *tableLayout, table model.TableName,
-	hash string,
-) (*tableLayout, error) {
-	if cached != nil && cached.TableName == table && cached.hash == hash {
+// reuseOrReadLayout returns a table's layout (its columns and primary key). The parameter cached is an earlier result,
+// or nil. It is returned if it is for the same table; otherwise the server is asked.
+func (ss *session) reuseOrReadLayout(ctx context.Context, cached *tableLayout, table model.TableName) (*tableLayout, error) {
+	if cached != nil && cached.TableName == table {
 		return cached, nil
 	}
-	return ss.readLayout(ctx, table, hash)
+	return ss.readLayout(ctx, table)
 }
 
-// readLayout reads what is needed to checksum one table with the named hash function: its columns, primary key and
-// chunk size. It returns errNoTable if there is no such base table.
-func (ss *session) readLayout(ctx context.Context, table model.TableName, hash string) (*tableLayout, error) {
-	definitions, err := ss.readTableDefinitions(ctx, hash, table.Schema, []string{table.Table})
+// readLayout reads what is needed to checksum one table: its columns, primary key and chunk size.
+// It returns errNoTable if there is no such base table.
+func (ss *session) readLayout(ctx context.Context, table model.TableName) (*tableLayout, error) {
+	definitions, err := ss.readTableDefinitions(ctx, table.Schema, []string{table.Table})
 	if err != nil {
 		return nil, err
 	}
-	return definitions[table.Table].buildLayout(table, hash)
+	return definitions[table.Table].buildLayout(table)
 }
 
 // tableDefinition holds a table's rows from information_schema.
@@ -111,14 +106,12 @@ type tableDefinition struct {
 	key     resultSet
 }
 
-// readTableDefinitions reads the definitions of the named tables of one schema, and returns them by table name. The
-// parameter hash names the hash function for the tables' checksums. It decides whether MySQL's generated invisible
-// primary keys are included.
+// readTableDefinitions reads the definitions of the named tables of one schema, and returns them by table name.
 //
 // It queries information_schema's TABLES, COLUMNS and STATISTICS separately. MariaDB ignores the ON clause of an outer
 // join when it fills such a view, so a join would open every table on the server.
-func (ss *session) readTableDefinitions(ctx context.Context, hash, schema string, names []string) (map[string]tableDefinition, error) {
-	if err := ss.setGeneratedKeyVisibility(ctx, hash); err != nil {
+func (ss *session) readTableDefinitions(ctx context.Context, schema string, names []string) (map[string]tableDefinition, error) {
+	if err := ss.showGeneratedKeys(ctx); err != nil {
 		return nil, err
 	}
 
@@ -175,39 +168,32 @@ func definitionQueries(where string) []definitionQuery {
 	}}
 }
 
-// setGeneratedKeyVisibility sets whether information_schema lists MySQL's generated invisible primary keys in this
-// session. That depends on the hash function with which tables are compared. With the current one, model.HashCRC, the
-// keys are always listed. Only sidecars of earlier releases ask for another function. They follow the server's global
-// setting, so this session then does too. It does nothing on MariaDB.
-func (ss *session) setGeneratedKeyVisibility(ctx context.Context, hash string) error {
+// showGeneratedKeys makes information_schema list MySQL's generated invisible primary keys in this session, whatever
+// the server's global setting is. It does nothing on MariaDB.
+func (ss *session) showGeneratedKeys(ctx context.Context) error {
 	if ss.version.flavor != flavorMySQL {
 		return nil
 	}
-	value := "ON"
-	if hash != model.HashCRC {
-		value = "@@GLOBAL.show_gipk_in_create_table_and_information_schema"
-	}
 	return ss.exec(ctx, changeTimeout, "set the visibility of generated primary keys",
-		"SET SESSION show_gipk_in_create_table_and_information_schema = "+value)
+		"SET SESSION show_gipk_in_create_table_and_information_schema = ON")
 }
 
 // buildLayout converts a table's rows from information_schema into a layout, which holds what is needed to checksum the
 // table. That is the chunk size, the primary key, the SQL expression that hashes a row, and a digest of the column
-// definitions (columnSignature). The parameter hash names the hash function; "" selects SHA-256. The error is
-// errNoTable if d is empty. Sidecars compare row hashes and signatures with each other, so the way in which these are
-// computed must not change.
-func (d tableDefinition) buildLayout(table model.TableName, hash string) (*tableLayout, error) {
+// definitions (columnSignature). The error is errNoTable if d is empty. Sidecars compare row hashes and signatures with
+// each other, so the way in which these are computed must not change.
+func (d tableDefinition) buildLayout(table model.TableName) (*tableLayout, error) {
 	if d.table == nil || len(d.columns) == 0 {
 		return nil, errNoTable
 	}
-	layout := &tableLayout{TableName: table, hash: hash, chunkRows: defaultChunkRows}
+	layout := &tableLayout{TableName: table, chunkRows: defaultChunkRows}
 	if rowBytes := d.table.int("length"); rowBytes > 0 {
 		layout.avgRowBytes = rowBytes
 		layout.chunkRows = min(max(chunkBytes/rowBytes, minChunkRows), maxChunkRows)
 	}
 	slices.SortFunc(d.columns, func(a, b *row) int { return a.int("position") - b.int("position") })
 
-	var sha256Inputs, crcInputs, signatureLines []string
+	var crcInputs, signatureLines []string
 	keyColumns := map[int]column{} // by position in the primary key, from 1
 	keyUsable := true
 	for _, r := range d.columns {
@@ -217,7 +203,7 @@ func (d tableDefinition) buildLayout(table model.TableName, hash string) (*table
 		if i := slices.IndexFunc(d.key, func(k *row) bool { return k.text("name") == col.name }); i >= 0 {
 			keyPart := d.key[i]
 			isPrefix := !keyPart.isNull("part")
-			if !col.isUsableAsKey(hash) || isPrefix || !charsetPattern.MatchString(col.charset) {
+			if !col.isUsableAsKey() || isPrefix || !charsetPattern.MatchString(col.charset) {
 				keyUsable = false
 			}
 			keyColumns[keyPart.int("place")] = col
@@ -226,7 +212,6 @@ func (d tableDefinition) buildLayout(table model.TableName, hash string) (*table
 
 		signatureLines = append(signatureLines, fmt.Sprintf("%q %q %q %s", col.name, r.text("type"), col.charset, keyPosition))
 		if isVirtual := r.yes("computed"); !isVirtual { // a virtual column stores nothing
-			sha256Inputs = append(sha256Inputs, sha256HashInput(col.name, r.text("kind")))
 			crcInputs = append(crcInputs, col.hashInputs(r.yes("nullable"))...)
 		}
 		if isGenerated := r.yes("made"); !isGenerated {
@@ -244,16 +229,12 @@ func (d tableDefinition) buildLayout(table model.TableName, hash string) (*table
 	}
 
 	if len(crcInputs) == 0 { // all columns are virtual, so only the number of rows can differ
-		sha256Inputs, crcInputs = []string{"''"}, []string{"''"}
+		crcInputs = []string{"''"}
 	}
 
 	digest := sha256.Sum256([]byte(strings.Join(signatureLines, "\n")))
 	layout.columnSignature = hex.EncodeToString(digest[:8])
-	if hash == "" {
-		layout.rowHashExpr = "CAST(CONV(LEFT(SHA2(CONCAT(" + strings.Join(sha256Inputs, ", ") + "), 256), 16), 16, 10) AS UNSIGNED)"
-	} else {
-		// With a single CRC32, the sum of two rows that swapped a value would often stay the same.
-		layout.rowHashExpr = "CRC32(CRC32(CONCAT_WS('#', " + strings.Join(crcInputs, ", ") + ")))"
-	}
+	// With a single CRC32, the sum of two rows that swapped a value would often stay the same.
+	layout.rowHashExpr = "CRC32(CRC32(CONCAT_WS('#', " + strings.Join(crcInputs, ", ") + ")))"
 	return layout, slices.Concat(resultSet{d.table}, d.columns, d.key).err()
 }

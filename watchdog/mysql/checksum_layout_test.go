@@ -50,7 +50,7 @@ func checkBatchedLayouts(t *testing.T, p *pair, source *Server) {
 	}
 
 	absent := []model.TableName{table("a_view"), table("nothing"), table("Ints")}
-	reader := ss.newLayoutReader(model.HashCRC)
+	reader := ss.newLayoutReader()
 	before := counter("Questions")
 	var together []*tableLayout
 	for i := range tables {
@@ -71,7 +71,7 @@ func checkBatchedLayouts(t *testing.T, p *pair, source *Server) {
 
 	for i, name := range tables {
 		before := counter("Created_tmp_tables")
-		alone, err := ss.readLayout(t.Context(), name, model.HashCRC)
+		alone, err := ss.readLayout(t.Context(), name)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -91,11 +91,8 @@ func (ss *session) readChunkLayouts(ctx context.Context, chunks []model.Chunk) (
 	}
 
 	layouts := make([]*tableLayout, len(chunks))
-	var reader *layoutReader
+	reader := ss.newLayoutReader()
 	for i, chunk := range chunks {
-		if reader == nil || reader.hash != chunk.Hash {
-			reader = ss.newLayoutReader(chunk.Hash)
-		}
 		layout, err := reader.read(ctx, chunk.TableName, tables[i:])
 		if err != nil && !isNoSuchTable(err) {
 			return nil, err

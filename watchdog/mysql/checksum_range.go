@@ -12,7 +12,6 @@ import (
 // tableLayout holds what is needed to split a table into chunks and to compute their checksums.
 type tableLayout struct {
 	model.TableName
-	hash            string   // the name of the hash function, which also decides which keys are usable
 	rowHashExpr     string   // the SQL expression that hashes one row
 	avgRowBytes     int      // the server's estimate
 	columns         []column // all except generated columns

@@ -98,12 +98,6 @@ func testChecksums(t *testing.T, p *pair) {
 	}
 	writes.stop()
 	t.Logf("%d rounds under %d transactions; %d times something was asked again", rounds, writes.done.Load(), again)
-	for _, hash := range []string{"", model.HashLegacy} {
-		older, err := source.Checksums(t.Context(), model.ChecksumRequest{Ranges: allTableRanges(), Hash: hash})
-		if differ := differingChunks(t, private, older); err != nil || len(differ) > 0 || older.Chunks[0].Hash != hash {
-			t.Errorf("as a node of an older release asks, by %q: %+v, %v", hash, differ, err)
-		}
-	}
 	checkPlantedDifferences(t, p, source, private)
 	checkKeylessChunks(t, source, private)
 	checkRandomChunks(t, source, private)

@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"resilver/config/quote"
-	"resilver/watchdog/model"
 )
 
 // valueKind groups the column types whose values are handled alike. The kind decides how a value is read as text
@@ -82,16 +81,10 @@ func countEnumMembers(columnType string) int {
 	return members
 }
 
-// isUsableAsKey reports whether a table can be split into chunks (ranges of rows) by this column. The parameter hash
-// names the hash function for the table's checksums. The current hash, model.HashCRC, allows the most column types.
-// Sidecars of earlier releases ask for other hashes, and support fewer types. The kind constants are ordered so that
-// the usable types form one range.
-func (c column) isUsableAsKey(hash string) bool {
-	lastUsable := kindChar
-	if hash == model.HashCRC {
-		lastUsable = kindUUIDOrInet
-	}
-	return c.kind >= kindExactNumber && c.kind <= lastUsable
+// isUsableAsKey reports whether a table can be split into chunks (ranges of rows) by this column. The kind
+// constants are ordered so that the usable types form one range.
+func (c column) isUsableAsKey() bool {
+	return c.kind >= kindExactNumber && c.kind <= kindUUIDOrInet
 }
 
 // maxListedEnumMembers is the size of an ENUM above which listing its values in a condition costs more than scanning
@@ -246,26 +239,4 @@ func textLiteral(charset, hexDigits string) string {
 		return " X'" + hexDigits + "'"
 	}
 	return "'" + string(text) + "'"
-}
-
-// sha256HashInput returns the SQL expression that a column contributes to a row's SHA-256 hash. SHA-256 is used only to
-// compare tables with sidecars of earlier releases. The newer CRC32 hash uses column.hashInputs instead.
-func sha256HashInput(name, dataType string) string {
-	value := quote.Identifier(name)
-	switch dataType {
-	case "float":
-		value = "CAST(" + value + " AS DOUBLE)"
-	case "enum", "set", "bit": // "+ 0" would round a SET of more than 53 members
-		value = "CAST(" + value + " AS UNSIGNED)"
-	case "char", "varchar":
-		value = "CAST(" + value + " AS BINARY)"
-	case "tinyint", "smallint", "mediumint", "int", "bigint", "decimal", "double",
-		"date", "datetime", "timestamp", "time", "year", "binary", "varbinary":
-		// These types are used as they are.
-	case "tinyblob", "blob", "mediumblob", "longblob", "tinytext", "text", "mediumtext", "longtext", "json":
-		value = "SHA2(" + value + ", 256)"
-	default: // geometries, vectors, and MariaDB's own types
-		value = "SHA2(CAST(" + value + " AS BINARY), 256)"
-	}
-	return "IF(" + quote.Identifier(name) + " IS NULL, 'n', CONCAT(LENGTH(" + value + "), ':', " + value + "))"
 }

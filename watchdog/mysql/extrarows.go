@@ -4,9 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"resilver/watchdog/model"
 	"slices"
 	"strings"
+
+	"resilver/watchdog/model"
 )
 
 // extraRowsPageSize is how many rows DumpExtraRows reads at a time.
@@ -27,7 +28,7 @@ func (s *Server) DumpExtraRows(ctx context.Context, primaryChunks []model.Chunk,
 
 	var layout *tableLayout
 	for _, chunk := range primaryChunks {
-		if layout, err = ss.reuseOrReadLayout(ctx, layout, chunk.TableName, chunk.Hash); err != nil {
+		if layout, err = ss.reuseOrReadLayout(ctx, layout, chunk.TableName); err != nil {
 			return err
 		}
 		if layout.columnSignature != chunk.ColumnSignature {
@@ -43,7 +44,7 @@ func (s *Server) DumpExtraRows(ctx context.Context, primaryChunks []model.Chunk,
 // LastKey returns the primary key of a table's last row, or nil if the table is empty.
 func (s *Server) LastKey(ctx context.Context, table model.TableName) (model.Key, error) {
 	return inSession(ctx, s, func(ss *session) (model.Key, error) {
-		layout, err := ss.readLayout(ctx, table, model.HashCRC)
+		layout, err := ss.readLayout(ctx, table)
 		if err != nil {
 			return nil, err
 		}

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-
-	"resilver/watchdog/model"
 )
 
 // KeylessTables returns the user tables that have neither a primary key nor a unique key on NOT NULL columns, as
@@ -16,7 +14,7 @@ func (s *Server) KeylessTables(ctx context.Context) ([]string, error) {
 
 	return inSession(ctx, s, func(ss *session) ([]string, error) {
 		defer ss.disconnect() // discards the session variable
-		if err := ss.setGeneratedKeyVisibility(ctx, model.HashCRC); err != nil {
+		if err := ss.showGeneratedKeys(ctx); err != nil {
 			return nil, err
 		}
 

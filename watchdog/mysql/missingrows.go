@@ -49,7 +49,7 @@ func (tx *repairTx) insertLastRows(ctx context.Context, primaryChunks []model.Ch
 // last row has another key, or if the row cannot be inserted exactly as it is.
 func (tx *repairTx) collectLastRows(ctx context.Context, primaryChunks []model.Chunk) error {
 	for _, chunk := range primaryChunks {
-		layout, err := tx.ss.readLayout(ctx, chunk.TableName, chunk.Hash)
+		layout, err := tx.ss.readLayout(ctx, chunk.TableName)
 		if err != nil {
 			return err
 		}

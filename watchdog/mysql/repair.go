@@ -163,7 +163,7 @@ func (tx *repairTx) compare(ctx context.Context) error {
 	var layout *tableLayout
 	for _, chunk := range tx.primaryChunks {
 		var err error
-		if layout, err = tx.ss.reuseOrReadLayout(ctx, layout, chunk.TableName, chunk.Hash); err != nil {
+		if layout, err = tx.ss.reuseOrReadLayout(ctx, layout, chunk.TableName); err != nil {
 			return err
 		}
 		if layout.columnSignature != chunk.ColumnSignature {

@@ -52,7 +52,7 @@ func (ss *session) whyCannotWriteRows(ctx context.Context) (string, error) {
 
 // whyCannotRestoreTable explains why a table's rows cannot be restored from row events. It returns "" if they can.
 func (ss *session) whyCannotRestoreTable(ctx context.Context, table model.TableName) (string, error) {
-	layout, err := ss.readLayout(ctx, table, model.HashCRC)
+	layout, err := ss.readLayout(ctx, table)
 	if errors.Is(err, errNoTable) {
 		tableType, err := ss.queryScalar(ctx, "read the type of a table",
 			"SELECT COALESCE(MAX(REPLACE(LOWER(TABLE_TYPE), ' ', '-')), 'missing') AS answer FROM information_schema.TABLES WHERE TABLE_SCHEMA = ? AND TABLE_NAME = ?",

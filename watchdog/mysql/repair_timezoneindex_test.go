@@ -39,7 +39,7 @@ func testTimeZoneDependentIndex(t *testing.T, p *pair) {
 		p.source.mustExec(t, "DROP TABLE IF EXISTS cmp.z", "CREATE TABLE cmp.z (id INT PRIMARY KEY, ts TIMESTAMP(3) NULL, at DATETIME, n INT, "+definition+")")
 		p.waitHealthy(t)
 		err := replica.withSession(t.Context(), func(ss *session) error {
-			l, err := ss.readLayout(t.Context(), model.TableName{Schema: "cmp", Table: "z"}, model.HashCRC)
+			l, err := ss.readLayout(t.Context(), model.TableName{Schema: "cmp", Table: "z"})
 			return errors.Join(err, ss.checkWritableBySQL(t.Context(), l))
 		})
 		if is := err != nil && strings.Contains(err.Error(), "time zone"); is != want || err != nil && !is {

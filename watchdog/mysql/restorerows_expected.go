@@ -71,7 +71,7 @@ func (ss *session) newTableExpectations(ctx context.Context, name model.TableNam
 	if reason, err := ss.whyCannotRestoreTable(ctx, name); reason != "" || err != nil {
 		return nil, errors.Join(err, errorFromReason(reason))
 	}
-	layout, err := ss.readLayout(ctx, name, model.HashCRC)
+	layout, err := ss.readLayout(ctx, name)
 	if err != nil {
 		return nil, err
 	}

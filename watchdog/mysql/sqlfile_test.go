@@ -133,7 +133,7 @@ func (n *node) dumpSQLFiles(t *testing.T, schemas []string) (objects, rows strin
 			if err := ss.beginSnapshot(t.Context()); err != nil {
 				return c, err
 			}
-			if c.tableLayout, err = ss.readLayout(t.Context(), model.TableName{Schema: o.Schema, Table: o.Name}, model.HashCRC); err == nil {
+			if c.tableLayout, err = ss.readLayout(t.Context(), model.TableName{Schema: o.Schema, Table: o.Name}); err == nil {
 				c.toRemove, err = ss.readRange(t.Context(), localChunkTimeout, c.tableLayout, nil, nil)
 			}
 			return c, err
@@ -167,7 +167,7 @@ func (n *node) listObjectsAndRows(t *testing.T, schemas []string) (out []string)
 			if err := ss.beginSnapshot(t.Context()); err != nil {
 				return struct{}{}, err
 			}
-			l, err := ss.readLayout(t.Context(), model.TableName{Schema: o.Schema, Table: o.Name}, model.HashCRC)
+			l, err := ss.readLayout(t.Context(), model.TableName{Schema: o.Schema, Table: o.Name})
 			if err != nil {
 				return struct{}{}, err
 			}

@@ -117,7 +117,7 @@ func (ss *session) logLacksColumns(ctx context.Context, table ChangedTable) (boo
 		return false, nil
 	}
 
-	if err := ss.setGeneratedKeyVisibility(ctx, model.HashCRC); err != nil {
+	if err := ss.showGeneratedKeys(ctx); err != nil {
 		return false, err
 	}
 	columns, err := ss.query(ctx, "list generated columns", `SELECT COALESCE(GENERATION_EXPRESSION, '') <> '' AS made FROM information_schema.COLUMNS

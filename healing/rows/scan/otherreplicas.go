@@ -77,8 +77,7 @@ func (s *Scanner) rangesDifferingOn(ctx context.Context, primary, node string, r
 			if err != nil {
 				return nil, err
 			}
-			// A node of an older release answers with its own kind of hash.
-			onPrimary, err := s.fetchChunks(ctx, primary, model.ChecksumRequest{Hash: onNode[0].Hash, RequirePrimary: true}, batch)
+			onPrimary, err := s.fetchChunks(ctx, primary, model.ChecksumRequest{Hash: model.HashCRC, RequirePrimary: true}, batch)
 			if err != nil {
 				return nil, err
 			}

@@ -112,37 +112,35 @@ func TestChecksumsFindDriftAndRepairRemovesIt(t *testing.T) {
 		replica.check(replica.product.StopReplica(ctx))
 		wantPrinted(t, printed(primary.product.LastKey(ctx, tableT)), "[9]")
 
-		for _, hash := range []string{model.HashCRC, ""} {
-			replica.drift("DELETE FROM shop.t WHERE id = 1", "UPDATE shop.t SET v = 0 WHERE id = 2", "INSERT INTO shop.t VALUES (20, 0)")
-			request := model.ChecksumRequest{Ranges: []model.TableRange{{TableName: tableT}}, MaxRows: 4, WithRows: true, Hash: hash}
-			sums, err := primary.product.Checksums(ctx, request)
-			primary.check(err)
-			wantPrinted(t, sums.Position, primary.executed())
+		replica.drift("DELETE FROM shop.t WHERE id = 1", "UPDATE shop.t SET v = 0 WHERE id = 2", "INSERT INTO shop.t VALUES (20, 0)")
+		request := model.ChecksumRequest{Ranges: []model.TableRange{{TableName: tableT}}, MaxRows: 4, WithRows: true, Hash: model.HashCRC}
+		sums, err := primary.product.Checksums(ctx, request)
+		primary.check(err)
+		wantPrinted(t, sums.Position, primary.executed())
 
-			equalChunks := func() string {
-				local, err := replica.product.ChecksumChunks(ctx, sums.Chunks)
-				var equal []bool
-				for i, chunk := range local {
-					equal = append(equal, chunk.Equal(sums.Chunks[i]))
-				}
-				return printed(equal, err)
+		equalChunks := func() string {
+			local, err := replica.product.ChecksumChunks(ctx, sums.Chunks)
+			var equal []bool
+			for i, chunk := range local {
+				equal = append(equal, chunk.Equal(sums.Chunks[i]))
 			}
-			wantPrinted(t, equalChunks(), "[false true false]")
-
-			var extra string
-			replica.check(replica.product.DumpExtraRows(ctx, sums.Chunks, func(_ int, text string) error {
-				extra += text
-				return nil
-			}))
-			if !strings.Contains(extra, "(20, 0)") {
-				t.Errorf("extra rows: %q", extra)
-			}
-
-			record := func(mysql.RepairCounts, string) error { return nil }
-			wantPrinted(t, printed(replica.product.RepairRows(ctx, sums.Position, sums.Chunks, mysql.RemoveExtra, record)), "{2 2}")
-			wantPrinted(t, equalChunks(), "[true true true]")
-			wantPrinted(t, replica.contents(), primary.contents())
+			return printed(equal, err)
 		}
+		wantPrinted(t, equalChunks(), "[false true false]")
+
+		var extra string
+		replica.check(replica.product.DumpExtraRows(ctx, sums.Chunks, func(_ int, text string) error {
+			extra += text
+			return nil
+		}))
+		if !strings.Contains(extra, "(20, 0)") {
+			t.Errorf("extra rows: %q", extra)
+		}
+
+		record := func(mysql.RepairCounts, string) error { return nil }
+		wantPrinted(t, printed(replica.product.RepairRows(ctx, sums.Position, sums.Chunks, mysql.RemoveExtra, record)), "{2 2}")
+		wantPrinted(t, equalChunks(), "[true true true]")
+		wantPrinted(t, replica.contents(), primary.contents())
 	})
 }
 
