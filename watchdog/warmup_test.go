@@ -73,14 +73,7 @@ func TestWarmingUpBlocksNothingElse(t *testing.T) {
 		t.Errorf("the replica has %v", replica.State.Conditions)
 	}
 
-	// An older release would take the condition to forbid everything.
-	report := l.memory.Report(l.state, nil, l.obs, l.obs, l.obs.At)
-	direct, _ := state.WithoutHousekeepingWarnings(report, state.Diagnosis{})
-	for variant := range report.Variants(true) {
-		for _, sent := range []state.Report{variant, direct} {
-			if sent.ReportedState().Has(state.WarmingUp) || !sent.WarmingUp {
-				t.Fatalf("older releases get %+v", sent)
-			}
-		}
+	if report := l.memory.Report(l.state, nil, l.obs, l.obs, l.obs.At); !report.WarmingUp {
+		t.Errorf("release 0.6 gets %+v", report)
 	}
 }

@@ -52,11 +52,5 @@ func TestWritableReplicaIsSetReadOnly(t *testing.T) {
 		if s := l.State(); s.Has(state.WritableReplica) != c.reported || c.reported && s.Health() == state.HealthHealthy || set != c.sets {
 			t.Errorf("%s: set read-only: %t, in state %+v", name, set, s)
 		}
-		for form := range l.Report().Variants(true) { // as an older release gets it
-			if form.ReportedState().Has(state.WritableReplica) {
-				t.Errorf("%s: an older peer is sent a condition that it does not know", name)
-			}
-			break
-		}
 	}
 }

@@ -1528,7 +1528,8 @@ var (
 		hint:    "start mysqld on {self}; if it does not start, fix the cause in its error log, then run `resilver plan` on {self}",
 	})
 
-	// Only earlier releases report these two, so they appear during a rolling upgrade of resilver.
+	// Only releases before 0.6 report these two. Removing them changes tableChecksum, by which 0.6 decides whether it
+	// can describe this release's conditions.
 	DrillRequired = register(conditionSpec{
 		id:      "not-proven",
 		message: "it runs an earlier resilver release, which needs a drill before it rebuilds {object} automatically",

@@ -44,7 +44,7 @@ func (s State) withRole(name, primaryName string, writableRoot bool) State {
 func (r *Report) ReportedState() State {
 	s := State{Role: RoleUnknown, Since: r.Since}.With(r.Conditions...)
 	if len(r.Conditions) == 0 {
-		s = r.legacyState()
+		s = r.stateFromClass()
 	}
 	if i := slices.IndexFunc(s.Conditions, func(c Condition) bool { return c.Is(ThreadFault) }); i >= 0 {
 		s.Conditions[i].GTID = r.FaultGTID
@@ -55,46 +55,9 @@ func (r *Report) ReportedState() State {
 	return s.WithProgress(r.Progress)
 }
 
-// withoutWarnings returns a copy of the report without the conditions that are mere warnings. The copy is for sidecars
-// of an older release. They do not know these conditions, and would treat the node as unusable for anything.
-func (r Report) withoutWarnings() Report {
-	return r.withoutConditions(housekeepingIDs...).withoutConditions(
-		WritableReplica, SemiSyncWait, EventsStopped, CrashPossibleLoss, CrashDispute,
-		CrashLoop, CommitsStalled, SQLPortUnreachable,
-		ExternalSource, ExternalSourceStopped, ExternalSourceRemoved,
-	)
-}
-
-// housekeepingIDs are the results of housekeepingConditions and warmUpConditions.
-var housekeepingIDs = []ID{WarmingUp, BinlogsDeleted, ProbeIncomplete, SocketDeleted}
-
-// WithoutHousekeepingWarnings returns r and d, the answer to another sidecar's direct query, without the warnings that
-// do not stop replication, such as a deleted socket file. housekeepingIDs lists them. An older release does not know
-// them, and would treat the node as unusable for anything. A newer release derives those that it needs from the probe
-// in the same answer.
-func WithoutHousekeepingWarnings(r Report, d Diagnosis) (Report, Diagnosis) {
-	r = r.withoutConditions(housekeepingIDs...)
-	if slices.Contains(housekeepingIDs, d.Reason) {
-		d.Reason = r.Reason
-	}
-	return r, d
-}
-
-// withoutConditions returns a copy of the report without the conditions that have these IDs. If r.Reason named one of
-// them, it is derived again from the remaining conditions.
-func (r Report) withoutConditions(ids ...ID) Report {
-	r.Conditions = slices.DeleteFunc(slices.Clone(r.Conditions), func(c Condition) bool {
-		return slices.Contains(ids, c.ID)
-	})
-	if slices.Contains(ids, r.Reason) {
-		r.Reason = State{Conditions: r.Conditions}.Cause().Reason
-	}
-	return r
-}
-
-// legacyState returns the state for a report without conditions, which comes from a healthy node or an older
-// release.
-func (r *Report) legacyState() State {
+// stateFromClass returns the state for a report without conditions. That is the report of a healthy node, or the
+// shortest form of any report; see [Report.Variants].
+func (r *Report) stateFromClass() State {
 	s := FromClassAndReason(r.Class, r.Reason, r.Since)
 	if defect := conditionForReason(noClass, r.DataDefect); defect != "" && !s.Has(defect) {
 		s = s.With(Condition{ID: defect})
@@ -112,8 +75,8 @@ func (r *Report) legacyState() State {
 	return s.With(Condition{ID: ServerDown, Since: r.Since})
 }
 
-// FromClassAndReason reconstructs a node's state from only the class and the reason code of its fault. Reports from
-// older releases contain no more than that, and neither does the rebuild history.
+// FromClassAndReason reconstructs a node's state from only the class and the reason code of its fault. The shortest
+// form of a report contains no more than that, and neither does the rebuild history.
 func FromClassAndReason(class Class, reason ID, since Stamp) State {
 	s := State{Role: RoleUnknown, Since: since}
 	if id := conditionForReason(class, reason); id != "" {
@@ -209,7 +172,7 @@ func FromPeer(r Report, d Diagnosis, obs *Observation, name, primary string) Sta
 }
 
 // stateWithDiagnosis returns the state in a node's report r, completed from the diagnosis d of the same node. A
-// diagnosis is the summary that `resilver plan` shows. Older releases send some details only there.
+// diagnosis is the summary that `resilver plan` shows. It has the text of a fault that this release may not know.
 func (r Report) stateWithDiagnosis(d Diagnosis) State {
 	if len(r.Conditions) == 0 {
 		r.Class = d.Class

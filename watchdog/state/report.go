@@ -17,8 +17,8 @@ type Report struct {
 	Class  Class  `json:"class"`
 	Reason ID     `json:"reason,omitempty"`
 	// Conditions omits the conditions that Progress implies. Outlook says what will happen next.
-	// [Report.TableChecksum] identifies the sender's condition table. Older releases use Class, Reason and
-	// [Report.DataDefect] instead. The last is a data problem that affects promotion, which Reason may hide.
+	// [Report.TableChecksum] identifies the sender's condition table. If space is short, Class, Reason and
+	// [Report.DataDefect] stand for the conditions. The last is a data problem that affects promotion, which Reason may hide.
 	Conditions    []Condition `json:"is,omitempty"`
 	Outlook       []Condition `json:"next,omitempty"`
 	TableChecksum uint32      `json:"table,omitempty"`
@@ -70,13 +70,13 @@ type Report struct {
 	Dataless string `json:"dataless,omitempty"`
 	// Readiness is the primary's forecast of a failover.
 	Readiness *Readiness `json:"readiness,omitempty"`
-	// WarmingUp repeats the condition of that name, which is left out while any sidecar has another condition table.
+	// WarmingUp repeats the condition of that name. Release 0.6 reads it, and may leave the condition out.
 	WarmingUp bool `json:"warming_up,omitempty"`
 	// NoData is true while the node has no datadir and is waiting for its first start.
 	NoData bool `json:"no_data,omitempty"`
 	// CannotConnectTo names the primary if its mysqld runs, but this node cannot connect to its SQL port.
 	CannotConnectTo string `json:"cannot_connect,omitempty"`
-	// SemiSync is absent unless semi-sync needs attention on this node, and from older releases.
+	// SemiSync is absent unless semi-sync needs attention on this node.
 	SemiSync SemiSyncReport `json:"semi_sync,omitzero"`
 	// ThreadHolders is absent unless resilver has taken control of a replication thread.
 	ThreadHolders ThreadHolders `json:"held,omitzero"`
@@ -84,13 +84,13 @@ type Report struct {
 	Arbiter bool `json:"arbiter,omitempty"`
 	// ConnectsTo names the primary if this arbiter can connect to its SQL port although a replica cannot.
 	ConnectsTo string `json:"connects_to,omitempty"`
-	// Certificates is absent unless a warning is due, and from older releases.
+	// Certificates is absent unless a warning is due.
 	Certificates CertificateExpiry `json:"certs,omitzero"`
-	// VirtualIP is absent without node.virtual_ip, from older releases, and if space is short.
+	// VirtualIP is absent without node.virtual_ip, and if space is short.
 	VirtualIP VirtualIPReport `json:"vip,omitzero"`
-	// CloneObstacle is absent unless the datadir has one, from older releases, and if space is short.
+	// CloneObstacle is absent unless the datadir has one, from release 0.6, and if space is short.
 	CloneObstacle CloneObstacle `json:"obstacle,omitzero"`
-	// Backup is absent from arbiters, from older releases, and if space is short.
+	// Backup is absent from arbiters, from release 0.6, and if space is short.
 	Backup BackupSettings `json:"backup,omitzero"`
 	// Shortened is true if text was left out to fit into a gossip packet. The sender has the rest; see
 	// [Report.CompletedBy].
@@ -249,7 +249,7 @@ func abbreviateQuotes(conditions []Condition, maxBytes int) []Condition {
 
 // prerendered returns a copy of the report for sidecars of another release, which cannot turn this release's conditions
 // into text. The copy has the finished text in Description. To make room, it omits Outlook (what resilver will do next)
-// and the long arguments of conditions. It also omits the conditions that are only warnings.
+// and the long arguments of conditions.
 func (r Report) prerendered() Report {
 	r.Description = r.Describe()
 	r.Outlook = nil
@@ -258,7 +258,7 @@ func (r Report) prerendered() Report {
 		r.Conditions[i].Quoted = ""
 		r.Conditions[i].CustomHint = ""
 	}
-	return r.withoutWarnings()
+	return r
 }
 
 // reportSizes are the first ways to shorten a report, in order of preference.
@@ -312,10 +312,8 @@ func (r Report) yieldMinimal(variant Report, yield func(Report) bool) {
 	summary := mainOnly.Describe()
 
 	variant.Outlook = nil
-	// Do not start from r.Conditions: the variant may omit warnings that sidecars of other releases do not know.
-	keptConditions := variant.Conditions
 	variant.Conditions = nil
-	for _, c := range keptConditions {
+	for _, c := range r.Conditions {
 		variant.Conditions = append(variant.Conditions, Condition{ID: c.ID, Since: c.Since})
 	}
 	if r.Readiness != nil {

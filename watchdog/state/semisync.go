@@ -56,7 +56,7 @@ func (w ackWait) conditions(obs *Observation, role Role, now time.Time) []Condit
 }
 
 // SemiSyncReport is what other nodes need to explain blocked or unprotected commits. It is separate
-// from the conditions, because those lose SemiSyncWait while an older release is in the cluster.
+// from the conditions, because release 0.6 reads it, and may leave SemiSyncWait out.
 type SemiSyncReport struct {
 	Blocked bool `json:"blocked,omitempty"` // this primary has SemiSyncWait
 	TooFew  bool `json:"too_few,omitempty"` // and fewer semi-sync replicas than it waits for

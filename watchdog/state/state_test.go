@@ -104,7 +104,7 @@ func TestNoConditionHidesAnother(t *testing.T) {
 			t.Errorf("%s: it is fit to %q, want %q: %+v", name, got, c.fit, asked.Conditions)
 		}
 		short := (&Memory{}).Report(own, nil, c.in.Current, c.in.Current, now)
-		short.Conditions = nil // as an earlier release tells it, and as a packet may
+		short.Conditions = nil // as in the shortest form of a report
 		if fault := own.Find(ThreadFault); fault.ID != "" && short.ReportedState().May(CountAsServing|Read) == Yes {
 			t.Errorf("%s: by class and reason alone it serves", name)
 		}

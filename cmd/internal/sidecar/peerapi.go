@@ -96,11 +96,10 @@ func (s *Sidecar) handleReplicationState(ctx context.Context, caller string) (mo
 
 // stateForMembers returns this node's full state, which only members of the cluster may see.
 func (s *Sidecar) stateForMembers(obs state.Observation, contents model.Contents) model.PeerState {
-	report, diagnosis := state.WithoutHousekeepingWarnings(s.loop.Report(), s.loop.Diagnosis())
 	return model.PeerState{
-		Report:      report,
+		Report:      s.loop.Report(),
 		Observation: obs,
-		Diagnosis:   diagnosis,
+		Diagnosis:   s.loop.Diagnosis(),
 		Contents:    contents,
 		Remedies:    s.loop.Remedies(),
 		Dataless:    s.datalessGTIDs(),

@@ -175,10 +175,9 @@ func (s *Sidecar) newReadOnlyEnforcer() *role.ReadOnlyEnforcer {
 
 // selfAsPeer returns this node's current state in the form in which peers report theirs.
 func (s *Sidecar) selfAsPeer(ctx context.Context) model.PeerState {
-	report, diagnosis := state.WithoutHousekeepingWarnings(s.loop.Report(), s.loop.Diagnosis())
 	self := model.PeerState{
-		Report:      report,
-		Diagnosis:   diagnosis,
+		Report:      s.loop.Report(),
+		Diagnosis:   s.loop.Diagnosis(),
 		Observation: s.server.Observe(ctx),
 		Dataless:    s.datalessGTIDs(),
 		History:     s.historyLoss.Status(),
