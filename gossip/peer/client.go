@@ -152,6 +152,9 @@ func (c *Client) closeIdleConnections() {
 	c.byAddr.CloseIdleConnections()
 }
 
+// errOlderRelease explains why a sidecar does not have a route. It is only text: decide by [state.NodeView.Protocol].
+var errOlderRelease = errors.New("its sidecar runs an older release")
+
 // rpc describes a request of the peer API that has a JSON response.
 type rpc[Response any] struct {
 	path string
@@ -161,12 +164,11 @@ type rpc[Response any] struct {
 	isComplete func(Response) bool
 }
 
-// call sends the request to the named node: as a GET if args is nil, and otherwise as a POST with args in JSON. The
-// error wraps [model.ErrOlderRelease] if the node's sidecar does not have the route.
+// call sends the request to the named node: as a GET if args is nil, and otherwise as a POST with args in JSON.
 func (r rpc[Response]) call(ctx context.Context, client *Client, node string, args any) (Response, error) {
 	response, err := r.roundTrip(ctx, client, node, args)
 	if remote, ok := errors.AsType[*RemoteError](err); ok && remote.Status == http.StatusNotFound {
-		err = model.ErrOlderRelease
+		err = errOlderRelease
 	}
 	if err != nil {
 		var zero Response

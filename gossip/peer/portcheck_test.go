@@ -26,12 +26,12 @@ func TestPeerCheckDistinguishesOlderReleaseFromFailure(t *testing.T) {
 	}
 	h.PeerCheck = func(context.Context, string) (model.PeerCheck, error) { return model.PeerCheck{}, errors.New("no") }
 	setHandlers(t, b, h)
-	if _, err := a.Client().PeerCheck(ctx, "db2"); err == nil || errors.Is(err, model.ErrOlderRelease) {
+	if _, err := a.Client().PeerCheck(ctx, "db2"); err == nil || errors.Is(err, errOlderRelease) {
 		t.Errorf("one that fails: %v", err)
 	}
 	b.api.http.Handler = http.NotFoundHandler()
 	a.Client().byNode.CloseIdleConnections()
-	if _, err := a.Client().PeerCheck(ctx, "db2"); !errors.Is(err, model.ErrOlderRelease) {
+	if _, err := a.Client().PeerCheck(ctx, "db2"); !errors.Is(err, errOlderRelease) {
 		t.Errorf("one of an older release: %v", err)
 	}
 }

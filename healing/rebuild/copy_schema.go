@@ -2,7 +2,6 @@ package rebuild
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -25,17 +24,10 @@ import (
 // be self-contained: it must come with its own record of the tables that existed at its GTID.
 
 // snapshotPrimarySchema stores the primary's list of schema objects in r.primarySchema, for checking the clone later.
-// It rejects a donor that lacks any of them before anything is cloned. If the primary's sidecar is too old to provide
-// the list, the schema check is skipped.
+// It rejects a donor that lacks any of them before anything is cloned.
 func (r *Rebuild) snapshotPrimarySchema(ctx context.Context) error {
 	primary := r.journal.Primary
 	snapshot, err := r.fetchSchema(ctx, primary)
-	if errors.Is(err, model.ErrOlderRelease) {
-		r.log.Warn("skipped the clone's schema check against the primary", "primary", primary, "error", err)
-		return r.updateJournal(func(j *journal.Journal) {
-			j.Record.SchemaCheck = &model.SchemaCheck{Primary: primary, Skipped: model.ErrOlderRelease.Error()}
-		})
-	}
 	if err != nil {
 		return outcomef(errCancelled, "list the primary's tables: %w", err)
 	}
@@ -50,13 +42,16 @@ func (r *Rebuild) snapshotPrimarySchema(ctx context.Context) error {
 // the donor lacks objects too.
 func (r *Rebuild) checkCloneSchema(ctx context.Context, db *mysql.Server) error {
 	if r.primarySchema == nil {
-		return nil // the primary's sidecar is too old to provide a snapshot
+		return nil
 	}
 
 	primary := r.journal.Primary
-	cloneSchema, err := db.SchemaSnapshot(ctx)
-	if err != nil {
-		return err
+	var cloneSchema model.SchemaSnapshot
+	var err error
+	if len(r.primarySchema.Hashes) > 0 { // otherwise the clone can lack nothing
+		if cloneSchema, err = db.SchemaSnapshot(ctx); err != nil {
+			return err
+		}
 	}
 
 	latestPrimarySchema := *r.primarySchema
@@ -111,8 +106,6 @@ func (r *Rebuild) checkDonorSchema(ctx context.Context, primary string, snapshot
 
 	missing, err := comparison.Missing(ctx, snapshot)
 	switch {
-	case errors.Is(err, model.ErrOlderRelease):
-		return nil // checkCloneSchema will find anything that is missing
 	case err != nil:
 		return outcomef(errCancelled, "list the donor's tables: %w", err)
 	case len(missing) > 0:
@@ -123,13 +116,12 @@ func (r *Rebuild) checkDonorSchema(ctx context.Context, primary string, snapshot
 }
 
 // fetchSchema returns a node's list of schema objects. It omits the schemas and tables that replicas need not have
-// (r.opts.PrimaryOnly). It retries a failed request for up to peerRetryTimeout, unless the node's sidecar is too old to
-// answer it.
+// (r.opts.PrimaryOnly). It retries a failed request for up to peerRetryTimeout.
 func (r *Rebuild) fetchSchema(ctx context.Context, node string) (snapshot model.SchemaSnapshot, err error) {
 	err = retry.Until(ctx, r.peerRetryTimeout(), time.Second, func() (bool, error) {
 		snapshot, err = r.opts.Peers.Structure(ctx, node)
 		snapshot = snapshot.Without(r.opts.PrimaryOnly)
-		return err == nil || errors.Is(err, model.ErrOlderRelease), err
+		return err == nil, err
 	})
 	return snapshot, err
 }

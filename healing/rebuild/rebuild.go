@@ -90,7 +90,7 @@ type jobState struct {
 	staged          method.Copy           // the method's report on the clone
 	donor           state.Observation     // the donor before cloning
 	donorGTIDsAfter string                // the donor's executed GTIDs after cloning
-	primarySchema   *model.SchemaSnapshot // before cloning; nil if the primary's sidecar cannot provide it
+	primarySchema   *model.SchemaSnapshot // before cloning
 
 	// scannedCopies are the directories to rename before the live server stops; see [Rebuild.hideScannedCopies].
 	scannedCopies []string

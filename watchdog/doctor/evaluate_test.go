@@ -162,7 +162,6 @@ func TestPeers(t *testing.T) {
 		want       []string
 		text, cure string
 	}{
-		"older":          {func(p *Peer) { p.Response, p.OlderRelease = nil, true }, []string{"warn release db3"}, "runs an older resilver release, so", "upgrade resilver on db3"},
 		"no answer":      {func(p *Peer) { p.Response, p.Err = nil, "busy" }, []string{"warn ports db3"}, "did not respond: busy", "journalctl -u resilver"},
 		"firewall there": {func(p *Peer) { closed(p, "dial tcp 10.0.0.3:7374: i/o timeout", false) }, []string{"fail ports db3"}, "db2 cannot reach the peer port of db3, tcp 10.0.0.3:7374: no response", "allow connections from db2 to port 7374/tcp on db3"},
 		"firewall back": {func(p *Peer) {

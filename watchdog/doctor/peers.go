@@ -15,13 +15,12 @@ import (
 
 // Peer holds the results of querying another node.
 type Peer struct {
-	Node         string            // empty for an address in cluster.join that has never responded
-	Arbiter      bool              // it has no mysqld
-	Alive        bool              // according to gossip
-	PortChecks   []model.PortCheck // from this node to the peer
-	OlderRelease bool              // its sidecar does not support the request
-	Err          string            // why it did not respond
-	Response     *model.PeerCheck  // nil if it did not respond
+	Node       string            // empty for an address in cluster.join that has never responded
+	Arbiter    bool              // it has no mysqld
+	Alive      bool              // according to gossip
+	PortChecks []model.PortCheck // from this node to the peer
+	Err        string            // why it did not respond
+	Response   *model.PeerCheck  // nil if it did not respond
 
 	// The results of logging in with the replication account; nil if no login was attempted.
 	Login     *model.LoginResult // from this node to the peer's server
@@ -48,11 +47,6 @@ func (f *Findings) checkPeer(localNode string, p Peer, quorum bool) {
 	}
 
 	outboundOK := f.checkPorts(localNode, p.Node, p.Node, p.PortChecks)
-	if p.OlderRelease {
-		f.add("release", admin.Warn, p.Node, fmt.Sprintf("%s runs an older resilver release, so its outgoing connections, clock and options were not checked", p.Node),
-			"upgrade resilver on "+p.Node+" and restart its sidecar")
-		return
-	}
 	if p.Response == nil {
 		if outboundOK {
 			f.add("ports", admin.Warn, p.Node, fmt.Sprintf("%s did not respond: %s", p.Node, p.Err), fmt.Sprintf("see `journalctl -u resilver` on %s", p.Node))

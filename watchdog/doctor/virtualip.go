@@ -14,15 +14,9 @@ func (f *Findings) checkVirtualIP(own map[string]string, peers []Peer) {
 	addresses := map[string]string{}
 	maps.Copy(addresses, own)
 
-	var older []string
 	for _, p := range peers {
-		switch {
-		case p.Arbiter:
-		case p.Response != nil && p.Response.VirtualIP != nil:
+		if !p.Arbiter && p.Response != nil && p.Response.VirtualIP != nil {
 			addresses[p.Node] = *p.Response.VirtualIP
-		case p.Response != nil || p.OlderRelease:
-			addresses[p.Node] = ""
-			older = append(older, p.Node)
 		}
 	}
 
@@ -41,9 +35,5 @@ func (f *Findings) checkVirtualIP(own map[string]string, peers []Peer) {
 	}
 	fix := "run `resilver setup --cluster NAME --renew --ssh --virtual-ip ADDRESS` on the host that has the CA directory, " +
 		"or set the same node.virtual_ip on every data node and run `sudo resilver install` on each"
-	if len(older) > 0 {
-		slices.Sort(older)
-		fix = "upgrade resilver on " + joinNames(older) + ", because older releases have no virtual IP; then " + fix
-	}
 	f.Warn(id, "the data nodes disagree on node.virtual_ip, so its clients lose the primary after a switchover or failover: "+joinNames(values), fix)
 }

@@ -11,7 +11,6 @@ import (
 func TestVirtualIP(t *testing.T) {
 	const address = "192.0.2.100"
 	with := func(value string) Peer { return Peer{Node: "db2", Response: &model.PeerCheck{VirtualIP: &value}} }
-	older := Peer{Node: "db2", Response: &model.PeerCheck{}}
 	arbiter := Peer{Node: "arb", Arbiter: true, Response: &model.PeerCheck{}}
 
 	for name, c := range map[string]struct {
@@ -21,13 +20,11 @@ func TestVirtualIP(t *testing.T) {
 		want    string // empty: no finding
 	}{
 		"unused":              {own: "", peer: with("")},
-		"unused, older peer":  {own: "", peer: older},
 		"same":                {address, with(address), model.Pass, "on db1 and db2"},
 		"peer is unreachable": {address, Peer{Node: "db2"}, model.Pass, "on db1"},
 		"different":           {address, with("192.0.2.101"), admin.Warn, "db2 has 192.0.2.101"},
 		"peer lacks it":       {address, with(""), admin.Warn, "db2 has none"},
 		"this node lacks it":  {"", with(address), admin.Warn, "db1 has none"},
-		"older peer":          {address, older, admin.Warn, "upgrade resilver on db2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			var f Findings

@@ -2,7 +2,6 @@ package model
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"resilver/watchdog/state"
@@ -20,13 +19,9 @@ type Peers interface {
 	State(ctx context.Context, node string) (PeerState, error)
 	// Objects returns the names of all database objects on the node.
 	Objects(ctx context.Context, node string) ([]string, error)
-	// Structure returns the definitions of those objects, or [ErrOlderRelease] if the node's sidecar does not
-	// support the request.
+	// Structure returns the definitions of those objects.
 	Structure(ctx context.Context, node string) (SchemaSnapshot, error)
 }
-
-// ErrOlderRelease means that a node's sidecar is too old to support the request.
-var ErrOlderRelease = errors.New("its sidecar runs an older release")
 
 // PeerState is a node's response to a direct query. It comes from a new probe, never from a cache.
 type PeerState struct {

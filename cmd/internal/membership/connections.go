@@ -2,7 +2,6 @@ package membership
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -75,12 +74,9 @@ func (r Roster) checkPeer(ctx context.Context, other gossip.Member) doctor.Peer 
 	response, err := r.Port.Client().PeerCheck(ctx, other.Name)
 	result.ReceivedAt = time.Now()
 
-	switch {
-	case errors.Is(err, model.ErrOlderRelease):
-		result.OlderRelease = true
-	case err != nil:
+	if err != nil {
 		result.Err = err.Error()
-	default:
+	} else {
 		result.Response = &response
 	}
 	return result

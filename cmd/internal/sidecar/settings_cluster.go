@@ -79,10 +79,7 @@ func (s *member) fetchSettings(ctx context.Context, node string) (effective mode
 	}
 
 	effective, err := s.peerPort.Client().Config(ctx, node)
-	switch {
-	case errors.Is(err, model.ErrOlderRelease):
-		return effective, "its sidecar runs an older release that does not support cluster-wide settings"
-	case err != nil:
+	if err != nil {
 		return effective, err.Error()
 	}
 	return effective, ""

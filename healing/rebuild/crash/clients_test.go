@@ -218,7 +218,7 @@ func (p peersClient) State(_ context.Context, node string) (model.PeerState, err
 func (peersClient) Objects(context.Context, string) ([]string, error) { return nil, nil }
 
 func (peersClient) Structure(context.Context, string) (model.SchemaSnapshot, error) {
-	return model.SchemaSnapshot{}, model.ErrOlderRelease
+	return model.SchemaSnapshot{}, nil
 }
 
 // leasesClient is the Raft cluster, which grants the rebuild lease.

@@ -63,11 +63,11 @@ func (e *ErrantTransactions) effectOf(ctx context.Context, t binlog.Transaction)
 
 // allVolatile reports whether each table is a MEMORY table or does not exist, both on this server and on the primary.
 // Emptying such a table loses no data: a restart empties MEMORY tables, and the server then logs that automatically.
-// The result is false if the tables cannot be listed, because a server is down or a sidecar runs an older release.
+// The result is false if the tables cannot be listed, because a server is down.
 func (f *Finder) allVolatile(ctx context.Context, tables []binlog.Table) (bool, error) {
 	if f.durable == nil {
 		err := f.loadDurableTables(ctx)
-		if errors.Is(err, mysql.ErrDown) || errors.Is(err, model.ErrOlderRelease) {
+		if errors.Is(err, mysql.ErrDown) {
 			return false, nil
 		}
 		if err != nil {

@@ -39,7 +39,6 @@ func TestOnlyMemoryOrDroppedTablesAreVolatile(t *testing.T) {
 		{table: binlog.Table{Schema: "shop", Table: "#mysql50#orders"}},
 		{table: binlog.Table{Schema: "mysql", Table: "slow_log"}},
 		{table: binlog.Table{Schema: "shop", Table: "m"}, err: down},
-		{table: binlog.Table{Schema: "shop", Table: "gone"}, remote: fmt.Errorf("ask db1: %w", model.ErrOlderRelease)},
 		{table: binlog.Table{Schema: "shop", Table: "m"}, err: errors.New("not asked"), fails: true},
 		{table: binlog.Table{Schema: "shop", Table: "m"}, remote: errors.New("not asked"), fails: true},
 	} {

@@ -50,7 +50,7 @@ func (r *Repair) checkResponse(batch model.Checksums, requested []model.TableRan
 	for _, chunk := range batch.Chunks {
 		r.bytes += int64(chunk.Size())
 		if chunk.Rows > 0 && len(chunk.Data) == 0 {
-			return fmt.Errorf("fetch rows from the primary: %w", model.ErrOlderRelease)
+			return fmt.Errorf("the primary sent a checksum of %s without its rows", chunk.TableName)
 		}
 
 		sameRange := func(want model.TableRange) bool {

@@ -36,12 +36,11 @@ func TestGTIDsReusedBeforeTheFirstCheckAreDetected(t *testing.T) {
 		lost    bool
 		retries bool // the detector asks the primary again
 	}{
-		"the same transaction":                      {model.TransactionOrigin{GTID: own.GTID, At: own.At}, nil, false, false},
-		"another transaction with that GTID":        {model.TransactionOrigin{GTID: own.GTID, At: own.At + 1e6}, nil, true, false},
-		"the primary's logs start later":            {model.TransactionOrigin{GTID: "0-1-999999", At: 1}, nil, false, false},
-		"the primary has no transaction yet":        {model.TransactionOrigin{}, nil, false, true},
-		"the primary does not respond":              {model.TransactionOrigin{}, errors.New("no answer"), false, true},
-		"the primary's sidecar is an older release": {model.TransactionOrigin{}, model.ErrOlderRelease, false, true},
+		"the same transaction":               {model.TransactionOrigin{GTID: own.GTID, At: own.At}, nil, false, false},
+		"another transaction with that GTID": {model.TransactionOrigin{GTID: own.GTID, At: own.At + 1e6}, nil, true, false},
+		"the primary's logs start later":     {model.TransactionOrigin{GTID: "0-1-999999", At: 1}, nil, false, false},
+		"the primary has no transaction yet": {model.TransactionOrigin{}, nil, false, true},
+		"the primary does not respond":       {model.TransactionOrigin{}, errors.New("no answer"), false, true},
 	} {
 		s := newFixture(t)
 		s.paths, s.originScope = paths, historyScope{}

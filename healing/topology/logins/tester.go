@@ -62,7 +62,7 @@ const (
 func (t *Tester) TestWithPeers(ctx context.Context, peers []doctor.Peer) {
 	var nodes []string
 	for _, p := range peers {
-		if !p.Arbiter && (p.Response != nil || p.OlderRelease) {
+		if !p.Arbiter && p.Response != nil {
 			nodes = append(nodes, p.Node)
 		}
 	}

@@ -38,8 +38,6 @@ type facts struct {
 	keepServing  int
 	restarting   bool // a restart of this node is running
 
-	outdated string // a node that a restart needs, and whose release does not support one
-
 	primary    state.Observation
 	primaryErr error
 
@@ -81,8 +79,8 @@ func (m *Manager) gatherCluster(ctx context.Context) *facts {
 	return f
 }
 
-// gather collects everything that the safety checks of a restart need: the state of the cluster, MEMORY tables, nodes
-// with an older release, and whether mysqld would start correctly with its option files.
+// gather collects everything that the safety checks of a restart need: the state of the cluster, MEMORY tables,
+// and whether mysqld would start correctly with its option files.
 func (m *Manager) gather(ctx context.Context) *facts {
 	// This only adds a warning. It comes first and gets little time, because it is slow with many tables.
 	listCtx, cancel := context.WithTimeout(ctx, memoryTablesTimeout)
@@ -92,7 +90,6 @@ func (m *Manager) gather(ctx context.Context) *facts {
 	f := m.gatherCluster(ctx)
 	f.memoryTables = memoryTables
 	f.memoryTablesErr = listErr
-	f.outdated = m.findOutdated(ctx, f.cluster)
 	if f.self.Reachable {
 		f.validatedUpTo, f.optionsErr = m.opts.Instance.ValidateOptions(ctx, f.self)
 		if f.optionsErr == nil {
@@ -101,24 +98,6 @@ func (m *Manager) gather(ctx context.Context) *facts {
 		f.startsReadOnly, f.startsReadOnlyErr = m.opts.Instance.CanStartReadOnly(ctx, f.self)
 	}
 	return f
-}
-
-// findOutdated returns the name of the primary or the Raft leader if its sidecar is too old to support restarts, or "".
-// It finds out by requesting the node's GTID position, which older releases do not offer. An arbiter cannot be asked;
-// if it is the leader and too old, it refuses the rebuild lease later.
-func (m *Manager) findOutdated(ctx context.Context, cluster model.ConsensusState) string {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-
-	for _, node := range cluster.DataNodes() {
-		if node != cluster.Leader && (cluster.Primary == nil || node != cluster.Primary.Node) {
-			continue
-		}
-		if _, err := m.positionOf(ctx, node); errors.Is(err, model.ErrOlderRelease) {
-			return node
-		}
-	}
-	return ""
 }
 
 func (f *facts) isPrimary() bool { return f.cluster.Primary != nil && f.cluster.Primary.Node == f.node }
@@ -205,8 +184,6 @@ func (f *facts) checkLease() finding {
 		return finding{value: "mixed releases", reason: state.UpgradePendingMessage(cluster.AwaitingUpgrade), hint: hintUpgrade}
 	case len(cluster.Downgraded) > 0:
 		return finding{value: "mixed releases", reason: state.OutdatedSidecarMessage(cluster.Downgraded[0]), hint: hintUpgrade}
-	case f.outdated != "":
-		return finding{value: "mixed releases", reason: f.outdated + ": " + model.ErrOlderRelease.Error(), hint: hintUpgrade}
 	case cluster.Lease != nil:
 		reason := fmt.Sprintf("%s holds the rebuild lease (%s, %s)", cluster.Lease.Holder, cluster.Lease.Trigger, cluster.Lease.ID)
 		return finding{value: "held", reason: reason, hint: hintWait}
@@ -218,11 +195,7 @@ func (f *facts) checkLease() finding {
 
 // leaseRefused converts the Raft leader's refusal to grant the rebuild lease into a failed safety check.
 func leaseRefused(refusal *model.Refusal) model.Guard {
-	guard := model.Guard{ID: "lease", Verdict: model.Fail, Want: "free", Reason: refusal.Reason, Hint: hintWait}
-	if refusal.Guard == "donor" { // only a leader that is too old to support restarts demands a donor
-		guard.Reason, guard.Hint = "the Raft leader runs an older release of resilver", hintUpgrade
-	}
-	return guard
+	return model.Guard{ID: "lease", Verdict: model.Fail, Want: "free", Reason: refusal.Reason, Hint: hintWait}
 }
 
 // checkPrimary fails unless the recorded primary is up and writable. A restart may discard this replica's relay log,

@@ -51,7 +51,6 @@ func TestSafetyChecksFailOrWarn(t *testing.T) {
 	}{
 		{name: "healthy", change: func(*facts) {}},
 		{name: "no quorum", change: func(f *facts) { f.cluster.Quorum = false }, req: overrideAll, failing: "lease"},
-		{name: "older release", change: func(f *facts) { f.outdated = "db1" }, failing: "lease"},
 		{name: "lease held", change: func(f *facts) { f.cluster.Lease = &model.LeaseInfo{Holder: "db3"} }, failing: "lease"},
 		{name: "no primary", change: func(f *facts) { f.cluster.Primary = nil }, req: overrideAll, failing: "primary"},
 		{name: "primary down", change: func(f *facts) { f.primary.Reachable = false }, req: overrideAll, failing: "primary"},

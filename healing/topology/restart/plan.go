@@ -3,7 +3,6 @@ package restart
 import (
 	"cmp"
 	"context"
-	"errors"
 	"slices"
 	"sync"
 
@@ -75,17 +74,13 @@ func (p Planner) checkRestartStep(ctx context.Context, step *admin.RestartStep, 
 
 // failedSidecarGuard returns a failed safety check that says that a request to the node's sidecar failed with err.
 func failedSidecarGuard(node string, err error) model.Guard {
-	guard := model.Guard{
+	return model.Guard{
 		ID:      "sidecar",
 		Verdict: model.Fail,
 		Want:    "responds",
 		Reason:  err.Error(),
+		Hint:    "check the sidecar of " + node + " with `resilver status`",
 	}
-	guard.Hint = "check the sidecar of " + node + " with `resilver status`"
-	if errors.Is(err, model.ErrOlderRelease) {
-		guard.Hint = "upgrade resilver on " + node
-	}
-	return guard
 }
 
 // Begin asks the sidecar of the requested node to start restarting its mysqld, and returns the restart's initial
@@ -93,8 +88,6 @@ func failedSidecarGuard(node string, err error) model.Guard {
 func (p Planner) Begin(ctx context.Context, req model.RestartRequest) (model.RestartStatus, error) {
 	check, err := p.Restarter(req.Node).BeginRestart(ctx, req)
 	switch {
-	case errors.Is(err, model.ErrOlderRelease):
-		return model.RestartStatus{}, admin.Refuse([]model.Guard{failedSidecarGuard(req.Node, err)})
 	case err != nil:
 		return model.RestartStatus{}, err
 	case check.Started == nil:

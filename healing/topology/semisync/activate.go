@@ -60,9 +60,6 @@ func (c *Controller) Survey(ctx context.Context, request model.SemiSyncRequest) 
 func obstaclesOf(node string, status model.SemiSyncStatus, err error) []model.SemiSyncObstacle {
 	var obstacle model.SemiSyncObstacle
 	switch {
-	case errors.Is(err, model.ErrOlderRelease):
-		obstacle.Reason = "the sidecar on " + node + " is an older release"
-		obstacle.Fix = "upgrade resilver on " + node
 	case err != nil:
 		obstacle.Reason = "the sidecar on " + node + " is unreachable"
 		obstacle.Fix = "start resilver on " + node + ", or restore the network"
