@@ -141,15 +141,13 @@ type PauseRequest struct {
 
 // AcceptResponse lists what `resilver accept` has discarded.
 type AcceptResponse struct {
-	// Compared means that Discarded is complete and recorded. It is false with RoleOnly, and from older releases.
+	// Compared means that Discarded is complete and recorded. It is false with RoleOnly.
 	Compared  bool               `json:"compared,omitempty"`
 	Discarded []model.Divergence `json:"discarded,omitempty"`
-	// OlderLeader names a Raft leader that has recorded the decision without Discarded.
-	OlderLeader string `json:"older_leader,omitempty"`
-	// Upgrade names the nodes whose older release ignores Discarded.
-	Upgrade []string `json:"upgrade,omitempty"`
-	// Incomplete means that a node is known to keep its discarded transactions because of an older release.
-	Incomplete bool `json:"incomplete,omitempty"`
+	// OlderLeader, Upgrade and Incomplete are about peers older than 0.6. Only a sidecar of 0.6 sets them.
+	OlderLeader string   `json:"older_leader,omitempty"`
+	Upgrade     []string `json:"upgrade,omitempty"`
+	Incomplete  bool     `json:"incomplete,omitempty"`
 }
 
 // AcceptRequest declares a node the primary and the source of truth.

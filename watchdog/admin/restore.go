@@ -15,7 +15,7 @@ type RestoreRequest struct {
 	Override []string `json:"override"` // IDs of safety checks that may fail
 	DryRun   bool     `json:"plan"`     // only return the plan
 	// Target asks for a point-in-time restore, for which Backup may be empty. Confirmed takes its place to restore exactly
-	// what an earlier plan with that backup has shown. A sidecar of an earlier release refuses both as unknown fields.
+	// what an earlier plan with that backup has shown.
 	Target    *model.RestoreTarget `json:"target,omitempty"`
 	Confirmed *model.Replay        `json:"confirmed,omitempty"`
 }

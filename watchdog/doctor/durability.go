@@ -238,8 +238,7 @@ func (f *Findings) checkSettingsAvailable(facts Facts, settings map[string]map[s
 		if settings[node] == nil {
 			f.add("durability", admin.Warn, node, "the durability settings of "+node+" could not be read", "run `resilver doctor` on "+node)
 		} else if name, _ := sourceEnabled.find(settings[node]); name == "" {
-			f.add("durability", admin.Warn, node, node+" reports no semi-sync source settings: the plugin is not loaded, or its resilver is an older release",
-				"upgrade resilver on "+node+"; if it lacks the plugin, "+loadPluginsHint)
+			f.add("durability", admin.Warn, node, node+" reports no semi-sync source settings: the plugin is not loaded", loadPluginsHint)
 		}
 	}
 }

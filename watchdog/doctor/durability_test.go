@@ -32,19 +32,19 @@ func TestDurability(t *testing.T) {
 		text, fix string // of the only warning; empty: there is none
 		lossless  bool
 	}{
-		"safe":             {change: func(*Facts) {}, lossless: true},
-		"off":              {change: live(state.SemiSync{}), text: "off on the primary db1", fix: "`SET GLOBAL rpl_semi_sync_master_enabled=ON` on db1"},
-		"timed out":        {change: live(state.SemiSync{On: true, FellBackToAsync: true}), text: "timed out on the primary db1", fix: "rpl_semi_sync_slave_enabled=ON"},
-		"no replicas":      {change: live(state.SemiSync{On: true, RequiredAcks: 1}), text: "db1 has 0 connected", fix: "START REPLICA"},
-		"no live state":    {change: func(f *Facts) { f.Live = nil }, text: "db1 could not be read", fix: "on db1"},
-		"default timeout":  {change: set("rpl_semi_sync_master_timeout", "10000"), text: "is 10000 on db2", fix: "SET GLOBAL rpl_semi_sync_master_timeout=36000000"},
-		"MySQL's names":    {change: set("rpl_semi_sync_source_wait_no_replica", "OFF"), text: "is OFF on db2", fix: "rpl_semi_sync_source_wait_no_replica=ON"},
-		"wait point":       {change: set("rpl_semi_sync_master_wait_point", "AFTER_COMMIT"), text: "AFTER_COMMIT on db2", fix: "=AFTER_SYNC"},
-		"sync_binlog":      {change: set("sync_binlog", "0"), text: "sync_binlog is 0 on db2", fix: "SET GLOBAL sync_binlog=1"},
-		"redo log":         {change: set("innodb_flush_log_at_trx_commit", "2"), text: "is 2 on db2", fix: "innodb_flush_log_at_trx_commit=1"},
-		"init_rpl_role":    {change: set(InitRplRole, "SLAVE"), text: "is SLAVE on db2", fix: "restart"},
-		"older peer":       {change: func(f *Facts) { f.Peers[0].Response.Settings = map[string]string{} }, text: "db1 reports no semi-sync", fix: "upgrade"},
-		"unreachable peer": {change: func(f *Facts) { f.Peers[0].Response = nil }, text: "settings of db1 could not be read", fix: "on db1"},
+		"safe":                {change: func(*Facts) {}, lossless: true},
+		"off":                 {change: live(state.SemiSync{}), text: "off on the primary db1", fix: "`SET GLOBAL rpl_semi_sync_master_enabled=ON` on db1"},
+		"timed out":           {change: live(state.SemiSync{On: true, FellBackToAsync: true}), text: "timed out on the primary db1", fix: "rpl_semi_sync_slave_enabled=ON"},
+		"no replicas":         {change: live(state.SemiSync{On: true, RequiredAcks: 1}), text: "db1 has 0 connected", fix: "START REPLICA"},
+		"no live state":       {change: func(f *Facts) { f.Live = nil }, text: "db1 could not be read", fix: "on db1"},
+		"default timeout":     {change: set("rpl_semi_sync_master_timeout", "10000"), text: "is 10000 on db2", fix: "SET GLOBAL rpl_semi_sync_master_timeout=36000000"},
+		"MySQL's names":       {change: set("rpl_semi_sync_source_wait_no_replica", "OFF"), text: "is OFF on db2", fix: "rpl_semi_sync_source_wait_no_replica=ON"},
+		"wait point":          {change: set("rpl_semi_sync_master_wait_point", "AFTER_COMMIT"), text: "AFTER_COMMIT on db2", fix: "=AFTER_SYNC"},
+		"sync_binlog":         {change: set("sync_binlog", "0"), text: "sync_binlog is 0 on db2", fix: "SET GLOBAL sync_binlog=1"},
+		"redo log":            {change: set("innodb_flush_log_at_trx_commit", "2"), text: "is 2 on db2", fix: "innodb_flush_log_at_trx_commit=1"},
+		"init_rpl_role":       {change: set(InitRplRole, "SLAVE"), text: "is SLAVE on db2", fix: "restart"},
+		"peer without plugin": {change: func(f *Facts) { f.Peers[0].Response.Settings = map[string]string{} }, text: "db1 reports no semi-sync", fix: loadPluginsHint},
+		"unreachable peer":    {change: func(f *Facts) { f.Peers[0].Response = nil }, text: "settings of db1 could not be read", fix: "on db1"},
 		"no failover, no semi-sync": {change: func(f *Facts) {
 			f.Failover, f.Live, f.Settings["sync_binlog"] = Failover{Primary: "db1"}, map[string]LiveState{"db1": {}}, "0"
 		}},

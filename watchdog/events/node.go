@@ -86,7 +86,7 @@ const maxQuoted = 200
 func observeNode(node *state.NodeView) observedState {
 	observed := observedState{name: string(node.Health), reason: string(node.Reason), report: &node.Report}
 
-	// A report that has passed through a sidecar of an earlier release has a description, but no conditions.
+	// A report that was rendered for another release, or cut to fit a packet, has a description and may lack conditions.
 	if node.Description != (state.Description{}) {
 		if node.Hint != "" {
 			observed.conditions = "cure" // a placeholder ID, which stands for any condition that has a suggested fix
@@ -122,7 +122,7 @@ func (s *observedState) description() state.Description {
 	brief.Detail = state.Abbreviate(brief.Detail, 2*maxQuoted)
 	description := brief.Describe()
 
-	// Older releases report lag without a description.
+	// The shortest form of a report has the lag, but no description.
 	if description.Detail == "" && brief.Health == state.HealthLagging && brief.LagSeconds != nil {
 		description.Detail = state.Condition{ID: state.Lagging, Lag: state.Seconds(*brief.LagSeconds)}.Message()
 	}

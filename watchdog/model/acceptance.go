@@ -55,8 +55,7 @@ type Divergence struct {
 	Earlier []EarlierAcceptance `json:"earlier,omitempty" api:"-"`
 
 	// These are known only to the sidecar that has compared the node.
-	OlderRelease bool `json:"-"` // its sidecar ignores this entry
-	ReportsLoss  bool `json:"-"` // it has detected the divergence itself, so every release rebuilds it
+	ReportsLoss bool `json:"-"` // it has detected the divergence itself, so every release rebuilds it
 }
 
 // EarlierAcceptance is what remains of an [Acceptance] that another has replaced.

@@ -127,7 +127,7 @@ type FailoverStatus struct {
 	Epoch           uint64          `json:"epoch"`
 	Liveness        Liveness        `json:"signs"`
 	PrimarySettings PrimarySettings `json:"duties"`
-	// Candidacy and WillRepoint are as in [SwitchoverStatus]. Older releases send neither.
+	// Candidacy and WillRepoint are as in [SwitchoverStatus].
 	Candidacy   Candidacy `json:"candidacy,omitzero"`
 	WillRepoint bool      `json:"follows,omitempty"`
 	// AutoFailoverDisabled means that this sidecar's policy does not let it start a failover.
@@ -136,7 +136,7 @@ type FailoverStatus struct {
 	Fenced bool `json:"closed"`
 	// HostUptime is the time since the node's host booted. Arbiters and releases before 0.6 do not send it.
 	HostUptime time.Duration `json:"host_uptime,omitempty"`
-	// ChecksCrashes is false if the node's release does not report [state.CrashUnverified].
+	// ChecksCrashes is always true. Release 0.6 reads it, and without it does not promote the node after a crash.
 	ChecksCrashes bool `json:"checks_crashes,omitempty"`
 	// EarlierExecuted is what the primary had executed well before it was last seen; empty if unknown.
 	EarlierExecuted string `json:"earlier,omitempty"`

@@ -21,7 +21,7 @@ type SemiSyncRequest struct {
 	ListObstacles bool `json:"list_obstacles,omitempty"`
 	// Mode, if set, makes a node that is configured with another mode list that as an obstacle.
 	Mode state.SemiSyncMode `json:"mode,omitempty"`
-	// KnowsLastResort is false in the requests of earlier releases, which ignore [SemiSyncStatus.LastResort].
+	// KnowsLastResort is set because release 0.6 reads it. Without it, 0.6 presents a last resort as eligible.
 	KnowsLastResort bool `json:"knows_last_resort,omitempty"`
 	// StartRound makes the primary ask its replicas now. The answer is then empty.
 	StartRound bool `json:"start_round,omitempty"`

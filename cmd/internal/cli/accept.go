@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -24,18 +23,11 @@ func (a *app) acceptCommand() *cobra.Command {
 		Long:    acceptHelp,
 		RunE: func(c *cobra.Command, args []string) error {
 			req.Node = args[0]
-			incomplete := false
 			accept := func(client *admin.Client, ctx context.Context) (admin.AcceptResponse, error) {
-				response, err := client.Accept(ctx, req)
-				incomplete = response.Incomplete
-				return response, err
+				return client.Accept(ctx, req)
 			}
 
-			err := callAndPrint(a, c, accept, func(response admin.AcceptResponse) string { return acceptText(req, response) })
-			if err == nil && incomplete {
-				return errors.New("the decision is not in effect on every node: upgrade the sidecars and repeat this command before you run `resilver resume`")
-			}
-			return err
+			return callAndPrint(a, c, accept, func(response admin.AcceptResponse) string { return acceptText(req, response) })
 		},
 	}
 
@@ -44,8 +36,7 @@ func (a *app) acceptCommand() *cobra.Command {
 	return c
 }
 
-// acceptText returns the output of `resilver accept`: the decision, the transactions that it discards on each node, and
-// a warning if some sidecars are too old to apply it fully.
+// acceptText returns the output of `resilver accept`: the decision, and the transactions that it discards on each node.
 func acceptText(req admin.AcceptRequest, response admin.AcceptResponse) string {
 	if req.RoleOnly {
 		return quote.Line(req.Node + " is now recorded as the primary for the sidecars and load balancers")
@@ -57,10 +48,6 @@ func acceptText(req admin.AcceptRequest, response admin.AcceptResponse) string {
 	}
 
 	switch {
-	case len(response.Upgrade) > 0:
-		lines = append(lines,
-			"warning: an older release discards transactions only on nodes that report history-lost; from any other node, a failover can bring them back",
-			quote.Line("to prevent that, upgrade resilver on "+strings.Join(response.Upgrade, ", ")+" and repeat this command; do not run `resilver resume` before that"))
 	case len(response.Discarded) > 0:
 		lines = append(lines, "a node with discarded transactions cannot be promoted; after its rebuild they remain in its old datadir")
 	case response.Compared:

@@ -458,13 +458,3 @@ func TestPlanTextWithNothingToDo(t *testing.T) {
 		}
 	}
 }
-
-func TestAcceptNamesOlderReleases(t *testing.T) {
-	for incomplete, want := range map[bool]int{false: 0, true: 1} {
-		d := &fakeDaemon{accepted: admin.AcceptResponse{Upgrade: []string{"db3"}, Incomplete: incomplete}}
-		stdout, stderr, code := runCLI(t.Context(), "accept", "db1", "--socket", serve(t, d))
-		if code != want || !strings.Contains(stdout+stderr, "upgrade resilver on db3") {
-			t.Errorf("exit %d: %s%s", code, stdout, stderr)
-		}
-	}
-}

@@ -38,12 +38,9 @@ func (a *app) restoreCluster(ctx context.Context, req admin.RestoreRequest, targ
 		return client.Restore(ctx, r)
 	}
 
-	// An earlier release refuses a target as an unknown field. Its message only chooses the words of ours.
 	req.Target = apiTarget(target)
 	plan, err := request(true)
 	switch failing := model.Failing(plan.Guards); {
-	case target != nil && (err == nil && plan.Backup.Replay == nil || err != nil && strings.Contains(err.Error(), `unknown field "target"`)):
-		return errors.New("nothing was changed: the sidecar runs an earlier release, which cannot restore to a time or GTID; upgrade resilver on all nodes")
 	case err != nil:
 		return err
 	case req.DryRun && a.wantsJSON():

@@ -9,11 +9,9 @@ import (
 	"testing"
 )
 
-// TestBlamelessErrorsAreRecognized covers the mark that a donor sets, and the texts of earlier releases, which set no
-// mark.
 func TestBlamelessErrorsAreRecognized(t *testing.T) {
 	lease := errors.New("the lease is gone")
-	for why, want := range map[error]bool{fmt.Errorf("send: %w", lease): true, errors.New(" the tool died"): false, errors.New("token not applied here yet"): true} {
+	for why, want := range map[error]bool{fmt.Errorf("send: %w", lease): true, errors.New(" the tool died"): false} {
 		var stream bytes.Buffer
 		_ = Send(t.Context(), &stream, SendOptions{From: strings.NewReader(""), Finish: func() error { return why }, Blameless: []error{lease}}) // which returns why
 		_, err := Receive(t.Context(), &stream, ReceiveOptions{To: io.Discard})

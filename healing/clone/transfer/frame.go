@@ -59,24 +59,13 @@ type DonorError struct {
 }
 
 // blamelessMark is the first byte of an error frame if the donor is not at fault. No other error text starts with a
-// space, and earlier releases strip it.
+// space.
 const blamelessMark = ' '
 
-// legacyBlamelessTexts identify the lease errors of earlier releases, which do not send blamelessMark.
-var legacyBlamelessTexts = []string{
-	"token not applied here yet",
-	"token is not that of the lease in force",
-	"no quorum: no raft leader answered",
-}
-
 // parseDonorError decodes the payload of an error frame from the donor. It sets Blameless if the payload starts with
-// blamelessMark, which says that the donor is not at fault. Earlier releases of resilver do not send that mark, so such
-// errors are also recognised by their text.
+// blamelessMark, which says that the donor is not at fault.
 func parseDonorError(payload string) *DonorError {
 	blameless := payload != "" && payload[0] == blamelessMark
-	for _, text := range legacyBlamelessTexts {
-		blameless = blameless || strings.Contains(payload, text)
-	}
 	return &DonorError{Text: oneLine(payload), Blameless: blameless}
 }
 

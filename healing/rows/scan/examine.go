@@ -155,10 +155,6 @@ func (s *Scanner) readRows(ctx context.Context, c *compare.Comparison, d *differ
 			analysis.unreadableReason = err.Error()
 			break
 		}
-		if errors.Is(err, model.ErrTokenStale) {
-			analysis.inconclusiveReason = "the primary's sidecar runs an older release that cannot send rows"
-			break
-		}
 		if err != nil {
 			return err
 		}

@@ -1,7 +1,6 @@
 package historyloss
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,30 +66,7 @@ func (a Acceptor) Accept(ctx context.Context, req admin.AcceptRequest, by string
 	if !appliedHere {
 		return admin.AcceptResponse{}, errors.New("the decision is recorded, but has not reached this node: repeat this command before you run `resilver resume`")
 	}
-	return acceptResponse(decision.Divergences, after), nil
-}
-
-// acceptResponse builds the answer of `resilver accept`, by which an operator has declared a node the source of truth.
-// The parameter cluster is the Raft state after that was recorded. The answer lists the discarded transactions. It also
-// lists the nodes that must be upgraded, because their resilver is too old to act on the command.
-func acceptResponse(discarded []model.Divergence, cluster model.ConsensusState) admin.AcceptResponse {
-	// A Raft leader of an older release records neither the discarded transactions nor the chosen node's GTID position.
-	olderLeader := cluster.Accepted.Position.At.IsZero() && len(discarded) > 0
-	answer := admin.AcceptResponse{Discarded: discarded, Compared: !olderLeader}
-	if olderLeader {
-		answer.OlderLeader = cmp.Or(cluster.Leader, "the Raft leader")
-		answer.Upgrade = []string{answer.OlderLeader}
-	}
-
-	for _, d := range discarded {
-		if d.OlderRelease && d.Node != answer.OlderLeader {
-			answer.Upgrade = append(answer.Upgrade, d.Node)
-		}
-		if (olderLeader || d.OlderRelease) && d.UnknownReason == "" && !d.ReportsLoss {
-			answer.Incomplete = true
-		}
-	}
-	return answer
+	return admin.AcceptResponse{Discarded: decision.Divergences, Compared: true}, nil
 }
 
 // newSurvey returns the callbacks through which `resilver accept` finds the transactions that other nodes have

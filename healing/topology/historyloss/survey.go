@@ -79,7 +79,6 @@ func (s Survey) Run(ctx context.Context, node string, others []string) (model.Ac
 func (s Survey) mustList(found *model.Divergence, node *model.FailoverStatus) bool {
 	reported := node.Report.ReportedState()
 	found.ReportsLoss = reported.Has(state.HistoryLost) || reported.Has(state.DiscardedHistory)
-	found.OlderRelease = node.History == nil && (node.Observation.Reachable || node.Report.Node != "")
 
 	condition := s.Previous.ConditionOf(found.Node, node.History, node.Observation.StartedAt)
 	diverged := found.GTIDs != "" || found.ReportsLoss || condition == state.DiscardedHistory

@@ -458,9 +458,7 @@ func (p *planner) wouldConnect(n *Node, c *Candidate) bool {
 	if src == nil || src.Receiver.Running == state.ThreadStopped {
 		return false
 	}
-	// Older sidecars do not report WillRepoint in a failover, so infer it.
-	wouldRepoint := src.UUID == p.Primary.ServerUUID && src.AutoPosition && src.Applier.Running == state.ThreadRunning
-	return src.UUID == c.Observation.ServerUUID || p.Purpose == Failover && wouldRepoint
+	return src.UUID == c.Observation.ServerUUID
 }
 
 const loadSemiSync = "load both semi-sync plugins on all nodes, with `plugin_load_add` and INSTALL PLUGIN"

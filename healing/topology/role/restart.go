@@ -211,7 +211,7 @@ func (c *restartCheck) findSuccessor() error {
 		}
 		// The primary has lost no GTIDs, so a replica can fetch what it lacks from the primary. That replica must not
 		// have lost rows in a crash of its own.
-		return !replica.Unverified() && c.replicas[replica.Name].ChecksCrashes && replica.Observation.Source() != nil
+		return !replica.Unverified() && replica.Observation.Source() != nil
 	})
 	if len(eligible) == 0 {
 		return nil

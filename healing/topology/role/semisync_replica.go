@@ -55,9 +55,6 @@ func (r *Reconciler) SemiSyncStatus(ctx context.Context, req model.SemiSyncReque
 		return status, err
 	}
 
-	if req.Epoch != 0 && !req.KnowsLastResort && status.LastResort && !status.MustRefetch {
-		status.IneligibleReason = "" // a primary of an earlier release ignores LastResort, and would never use this replica
-	}
 	if req.ListObstacles && obs.Reachable {
 		status.Obstacles = slices.Concat(r.opts.SemiSyncObstacles(ctx, obs), status.Obstacles)
 	}
