@@ -91,7 +91,8 @@ const sameReleaseHint = "install the same release on all nodes, or remove one th
 // onOtherRelease returns the members whose sidecars run another release than this one.
 func (e *evaluator) onOtherRelease() (names []string) {
 	for name, n := range e.in.View.Members() {
-		if n.HasReport && !n.SameConditionTable() { // even one that is down may become the Raft leader
+		// Even one that is down may become the Raft leader. If gossip never saw it alive, only its report tells its release.
+		if n.Protocol != 0 && n.Protocol != state.CurrentProtocol || n.HasReport && !n.SameConditionTable() {
 			names = append(names, name)
 		}
 	}

@@ -48,6 +48,7 @@ func TestRestoreGuards(t *testing.T) {
 		{"the primary's mysqld is down", node("db1", func(n *state.NodeView) { n.Reachable, n.Writable = false, false }), ""},
 		{"a replica is down", node("db3", func(n *state.NodeView) { n.Alive = false }), ""},
 		{"the primary's sidecar is down", node("db1", func(n *state.NodeView) { n.Alive = false }), "restore"},
+		{"the previous release", node("db3", func(n *state.NodeView) { n.Protocol = state.PreviousProtocol }), "restore"},
 		{"another release", node("db3", func(n *state.NodeView) { n.TableChecksum++ }), "restore"},
 		{"the last restore waits for a replica", func(in *policy.Input) {
 			in.View.Primary.RoleChange = &state.RoleChange{Stage: state.StagePromoting, Restore: &state.RestoreStep{}}
