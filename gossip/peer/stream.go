@@ -205,7 +205,7 @@ func (c *Client) Backup(
 }
 
 // BufferPoolDump asks the named node for its InnoDB buffer pool dump as a stream. The errors and the connection are
-// like those of [Client.Tunnel]. Sidecars of older releases do not support this request.
+// like those of [Client.Tunnel].
 func (c *Client) BufferPoolDump(ctx context.Context, node, clusterID string, token uint64) (net.Conn, error) {
 	conn, err := c.openStream(ctx, node, bufferPoolStream, leaseHeaders(clusterID, token))
 	if err != nil {

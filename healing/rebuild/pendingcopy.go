@@ -141,9 +141,6 @@ func (r *Rebuild) evaluatePendingGuards(ctx context.Context) ([]model.Guard, err
 // rebuild lease with the current history entry. It does nothing without a quorum, or if the published entry shows
 // (NotAttempted) that the cluster knows already. Without the report, the rebuild would keep its old lease, or would not
 // be granted a new one for the swap.
-//
-// A Raft leader from an earlier release does not know that a clone can wait. It counts the later swap against the
-// node's budget of rebuild attempts, which may block the swap. Its history also omits why a clone was discarded.
 func (r *Rebuild) ReportPending(ctx context.Context) error {
 	published, found := r.historyRecord()
 	if !found || published.NotAttempted || !r.opts.Leases.State().Quorum {

@@ -45,7 +45,7 @@ type backupKey struct {
 }
 
 // BackupDifferencesOf compares the backup settings that the data nodes report. It skips a node that reports none, as
-// those of older releases do.
+// those of 0.6 do.
 func BackupDifferencesOf(cluster string, view state.View) (differences []BackupDifference) {
 	all := backupSettings{}
 	for name, node := range view.Nodes {

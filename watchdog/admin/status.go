@@ -43,9 +43,9 @@ type Status struct {
 	// Refused says why the other nodes reject this one, for example after its removal, or why its Raft log is
 	// unusable. It is null for a working member.
 	Refused string `json:"refused" api:"always"`
-	// AwaitingUpgrade are the nodes whose sidecars do not know the rules of this release yet.
+	// AwaitingUpgrade names a Raft leader of 0.6 that still writes the legacy log format, which blocks role changes.
 	AwaitingUpgrade []string `json:"awaited" api:"always"`
-	// Downgraded are the nodes that went back to an earlier release, and are therefore excluded from Raft.
+	// Downgraded are the nodes whose sidecars are older than 0.6, and are therefore excluded from Raft.
 	Downgraded []string `json:"kept_out" api:"always"`
 	// Writes is where load balancers send writes; null in the response of an older sidecar.
 	Writes *state.Writes `json:"writes" api:"public"`

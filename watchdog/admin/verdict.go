@@ -32,7 +32,7 @@ type Verdict struct {
 }
 
 // VerdictOf returns the headline of `resilver status`: whether the cluster accepts writes, what its problems are, and
-// whether automatic failover is ready. s may come from a sidecar of an older release.
+// whether automatic failover is ready. s may come from a sidecar of 0.6.
 func VerdictOf(s Status) Verdict {
 	v := Verdict{State: ClusterNoWrites, Failover: s.failoverSummary()}
 	writes := s.writes()
@@ -131,7 +131,7 @@ func (s *Status) problems() []string {
 	add(s.BinlogArchive.IsStuck(), "the binary log archive is stuck")
 	add(s.BinlogArchive.HasOpenGap(), "the binary log archive has a gap")
 	add(s.BinlogArchive.HasNoWindow() && !s.BinlogArchive.HasOpenGap(), "the binary log archive has no backup to replay from")
-	add(s.Backups.TestFailed() || s.BinlogArchive.TestFailed(), "the last restore test failed") // an older release has only the latter
+	add(s.Backups.TestFailed() || s.BinlogArchive.TestFailed(), "the last restore test failed") // 0.6 has only the latter
 	add(s.Backups.IsTestOverdue(), "a restore test is overdue")
 	for _, d := range s.BackupDifferences {
 		add(d.Harmful, d.Key+" differs between the nodes")

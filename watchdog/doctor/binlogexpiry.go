@@ -33,8 +33,7 @@ func (f *Findings) checkBinlogExpiry(nodes map[string]map[string]string) {
 		"unless a job of yours purges them, set "+setting+" on "+joinNames(unlimited)+", with SET GLOBAL and in the option file")
 }
 
-// keepsAllBinlogs reports whether a server never purges its binary logs. It returns false if the limits are unknown, as
-// for a sidecar of an older release.
+// keepsAllBinlogs reports whether a server never purges its binary logs. It returns false if the limits are unknown.
 func keepsAllBinlogs(variables map[string]string) bool {
 	if _, known := variables[binlogLimits[0]]; !known || variables["log_bin"] != "ON" {
 		return false

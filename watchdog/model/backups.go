@@ -123,7 +123,7 @@ type BackupSchedule struct {
 	Next state.Stamp `json:"next"`
 	// Blocker says why the node cannot take that backup; empty if nothing is known to prevent it.
 	Blocker string `json:"blocker,omitempty"`
-	// Obstacle is known before the backup is due. Older releases neither write nor store it.
+	// Obstacle is known before the backup is due. Release 0.6 neither writes nor stores it.
 	Obstacle BackupObstacle `json:"obstacle,omitzero"`
 }
 

@@ -119,7 +119,7 @@ type ChecksumRequest struct {
 type Checksums struct {
 	Position string  `json:"position"` // the executed GTID set of the chunks' snapshot
 	Chunks   []Chunk `json:"chunks"`
-	// Seconds and Bytes are the duration and approximate volume of the read. Older releases send 0.
+	// Seconds and Bytes are the duration and approximate volume of the read.
 	Seconds float64 `json:"seconds,omitempty"`
 	Bytes   int64   `json:"bytes,omitempty"`
 	// RangesDone is the number of leading ranges that were read completely.

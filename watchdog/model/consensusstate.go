@@ -46,8 +46,8 @@ type ConsensusState struct {
 	FormerPrimaries []string             // the ServerUUIDs of all earlier primaries
 	Failovers       []state.RoleChange   // the most recent ones, newest first
 
-	AwaitingUpgrade []string // members that keep the cluster from using this release's rules
-	Downgraded      []string // members that returned to an older release after the cluster adopted those rules
+	AwaitingUpgrade []string // a Raft leader of 0.6 that still writes the legacy log format
+	Downgraded      []string // members that Raft rejects because their sidecars are older than 0.6
 	LastToken       uint64
 	Clock           time.Time // the cluster's time as of its last command
 	Voters          []string  // in Raft

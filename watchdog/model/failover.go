@@ -19,7 +19,7 @@ type LeaseRenewal struct {
 	// Stopping means that the sidecar was told to stop, for example because its host or container is shutting down.
 	Stopping bool `json:"leaves,omitempty"`
 	// SidecarStart tells one sidecar process from the next: it is the time from boot until the sender started. It is
-	// zero if the sender is the standby fence process, or a release before 0.6.
+	// zero if the sender is the standby fence process.
 	SidecarStart time.Duration `json:"sidecar_start,omitempty"`
 	// UnresponsiveFor is the time since the primary's mysqld last responded.
 	UnresponsiveFor time.Duration `json:"silent"`
@@ -134,7 +134,7 @@ type FailoverStatus struct {
 	AutoFailoverDisabled bool `json:"passive,omitempty"`
 	// Fenced is set by the old primary: its mysqld is read-only or down, and nothing is allowed to make it writable.
 	Fenced bool `json:"closed"`
-	// HostUptime is the time since the node's host booted. Arbiters and releases before 0.6 do not send it.
+	// HostUptime is the time since the node's host booted. Arbiters do not send it.
 	HostUptime time.Duration `json:"host_uptime,omitempty"`
 	// ChecksCrashes is always true. Release 0.6 reads it, and without it does not promote the node after a crash.
 	ChecksCrashes bool `json:"checks_crashes,omitempty"`

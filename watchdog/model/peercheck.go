@@ -11,9 +11,9 @@ type PeerCheck struct {
 	// Settings holds global variables of the responder's mysqld by name. Err is why they are unknown.
 	Settings map[string]string `json:"settings"`
 	Err      string            `json:"err"`
-	// VirtualIP is the address in the responder's node.virtual_ip, or "". It is nil from an arbiter or an older release.
+	// VirtualIP is the address in the responder's node.virtual_ip, or "". It is nil from an arbiter.
 	VirtualIP *string `json:"virtual_ip,omitempty"`
-	// HasWebhook reports whether notify.webhook_file is set. It is nil from an older release.
+	// HasWebhook reports whether notify.webhook_file is set.
 	HasWebhook *bool `json:"has_webhook,omitempty"`
 }
 

@@ -34,7 +34,7 @@ type PeerState struct {
 	// AccountVerifiedAt is when the node found that its replication account had received the password that is derived
 	// from the cluster secret. It is zero unless resilver manages that account. Only older releases read it.
 	AccountVerifiedAt time.Time `json:"account_verified_at,omitzero"`
-	// History is set only in the answers for a role change, and never by older releases.
+	// History is set only in the answers for a role change.
 	History *HistoryStatus `json:"history,omitempty"`
 }
 
@@ -76,6 +76,6 @@ type Contents struct {
 	Engines             []string `json:"engines"`   // non-InnoDB user tables, as "schema.table (engine)"
 	MissingForClone     []string `json:"lacks"`     // unmet prerequisites for cloning, one line each
 	Err                 string   `json:"err"`       // why the contents are unknown
-	// MemoryTables lists the user tables with the MEMORY engine. Older releases send nil.
+	// MemoryTables lists the user tables with the MEMORY engine.
 	MemoryTables []TableName `json:"memory"`
 }

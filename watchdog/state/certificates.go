@@ -12,8 +12,8 @@ const (
 // CertificateExpiry says when a node's certificate expires, and when the CA that signed it does. A time is zero if it
 // is unknown.
 //
-// It is deliberately not a [Condition]. It forbids nothing, but an older release takes an unknown condition to forbid
-// everything. Arbiters, which have no conditions, report it too.
+// It is deliberately not a [Condition]. It forbids nothing, but a release that does not know a condition takes
+// it to forbid everything. Arbiters, which have no conditions, report it too.
 type CertificateExpiry struct {
 	Node Stamp `json:"node,omitzero"`
 	CA   Stamp `json:"ca,omitzero"`

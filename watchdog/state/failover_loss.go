@@ -29,7 +29,7 @@ type Missing struct {
 // Supersedes reports whether m should replace the count in the Raft record. Both count the transactions that a failover
 // left behind on the former primary. The recorded count is only an estimate until that server has returned (Compared),
 // and m always replaces an estimate. Otherwise m replaces it only to add the flag SemiSyncSkipped. The flag can be
-// missing because a Raft leader of an older release does not store it.
+// missing because a Raft leader before 0.6 did not store it.
 func (m Missing) Supersedes(recorded Missing) bool {
 	return !recorded.Compared || m.SemiSyncSkipped && !recorded.SemiSyncSkipped
 }

@@ -59,7 +59,7 @@ type Condition struct {
 	Unacknowledged bool `json:"-"`
 	// CustomHint is a case-specific fix supplied by a safety check or row scan.
 	CustomHint string `json:"way,omitempty" api:"public"`
-	// Digest tells apart findings whose abbreviated Quoted is the same. It is empty from older releases.
+	// Digest tells apart findings whose abbreviated Quoted is the same. It is empty from 0.6.
 	Digest string `json:"digest,omitempty" api:"-"`
 	// Quoted holds server or tool output, or table names. It may contain row data, so only operators may see it.
 	Quoted string `json:"quoted,omitempty"`

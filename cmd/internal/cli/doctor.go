@@ -148,7 +148,7 @@ func (a *app) printCompatibilityReport(ctx context.Context, configFile string) e
 	report := response.Report
 	switch {
 	case report == nil:
-		return errors.New("mysqld does not respond, this is an arbiter, or the sidecar is an older release: run `resilver doctor` for details")
+		return errors.New("mysqld does not respond, or this is an arbiter: run `resilver doctor` for details")
 	case a.wantsJSON():
 		return a.printJSON(report)
 	}

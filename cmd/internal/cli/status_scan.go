@@ -34,7 +34,7 @@ func printScanSummary(w io.Writer, nodes []admin.NodeStatus) {
 			verified = append(verified, node.Name+" at "+node.RowsVerifiedAt.String())
 		}
 	}
-	if len(verified) == 0 && local == nil { // scans are disabled, or the sidecars are of an older release
+	if len(verified) == 0 && local == nil { // scans are disabled
 		return
 	}
 

@@ -15,7 +15,7 @@ type Peer struct {
 	// Active is the ID of the secret whose CA has signed that certificate. It is empty if this node does not accept
 	// that secret.
 	Active string
-	// Reported is the node's own status. It is nil if the node refuses this one, or runs an earlier release.
+	// Reported is the node's own status. It is nil if the node refuses this one.
 	Reported *model.Secrets
 }
 

@@ -97,7 +97,7 @@ func (k *DataNode) revocationBlocker(others Peers, secretID string) string {
 	primary := k.roster.Raft.Primary()
 	switch {
 	case len(dataNodesLacking) > 0:
-		return "the new secret is not valid on " + strings.Join(dataNodesLacking, ", ") + ": add it to each of them, and upgrade any that runs an older release"
+		return "the new secret is not valid on " + strings.Join(dataNodesLacking, ", ") + ": add it to each of them"
 	case len(arbitersLacking) > 0:
 		return "the arbiter " + arbitersLacking[0] + " has no credential for the new secret and would lose its vote: " + CredentialHint(arbitersLacking[0])
 	case !others.QuorumAccepts(secretID):

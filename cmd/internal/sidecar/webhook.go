@@ -67,8 +67,7 @@ func (s *member) notificationLedger() model.NotificationLedger {
 	return s.notifier.Ledger()
 }
 
-// fetchPeerLedgers asks the other nodes which webhook messages they have sent. It omits nodes that are unreachable or
-// run an older release.
+// fetchPeerLedgers asks the other nodes which webhook messages they have sent. It omits nodes that are unreachable.
 func (s *member) fetchPeerLedgers(ctx context.Context) (ledgers []model.NotificationLedger) {
 	var mu sync.Mutex
 	var requests sync.WaitGroup

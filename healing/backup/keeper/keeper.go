@@ -166,7 +166,7 @@ func listInterval(self string, cfg config.Backup, cluster model.ConsensusState) 
 	return min(storeListInterval, storeListRounds*cfg.ArchiveInterval)
 }
 
-// reportDrift records in Raft when this node's data may have differed from the primary's. A leader of an older release
+// reportDrift records in Raft when this node's data may have differed from the primary's. A leader of 0.6
 // ignores that, so the same report is repeated only if again is set.
 func (k *Keeper) reportDrift(ctx context.Context, data OwnData, cluster model.ConsensusState, again bool) error {
 	drifts := model.DriftsOf(k.opts.Node, cluster, data.Loop.State(), data.Scanner.Drifts())
@@ -290,7 +290,7 @@ func replacesNewestBackup(found *model.StoredBackup, cluster model.ConsensusStat
 	case found == nil:
 	case found.ID == recorded.ID: // the texts depend on which node has the age identity
 		return len(found.Faults) != len(recorded.Faults) || (found.PassedOver == "") != (recorded.PassedOver == "") ||
-			found.Incomplete != nil && recorded.Incomplete == nil // a Raft leader of an older release drops the field
+			found.Incomplete != nil && recorded.Incomplete == nil // a Raft leader of 0.6 may drop the field
 	case found.IsGood() && (!recorded.IsGood() || found.Taken.After(recorded.Taken.Time)):
 		return true
 	}

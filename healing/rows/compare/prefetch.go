@@ -36,9 +36,6 @@ func (c *Comparison) nextResponse(ctx context.Context, ranges []model.TableRange
 		MaxRows:            c.window.maxChunkRows(),
 		AllowLaterPosition: c.opts.AllowAhead,
 	})
-	if sums.Seconds == 0 { // an older release does not report it
-		sums.Seconds = c.lastResponseTime.Seconds()
-	}
 
 	pause := c.lastResponseTime / 2
 	if c.opts.Prefetch {

@@ -10,9 +10,8 @@ import (
 	"resilver/watchdog/sys/statedir"
 )
 
-// A Raft leader of an older release drops [state.Missing.SemiSyncSkipped] from a count of lost transactions. The
-// evidence for that flag is gone once this node has rejoined. So the node saves such a count, and sends it again
-// whenever the cluster's record lacks it.
+// The evidence for [state.Missing.SemiSyncSkipped] is gone once this node has rejoined, and Raft may not have stored the
+// flag by then. So the node saves such a count, and sends it again whenever the cluster's record lacks it.
 
 const correctionInterval = time.Minute
 
@@ -31,8 +30,7 @@ func (entry correction) describes(change state.RoleChange) bool {
 }
 
 // saveCorrection saves a failover's count of lost transactions in the state directory, unless one is saved for that
-// failover already. Callers use it if the count says that acknowledged writes may be among those transactions. A Raft
-// leader of an older release does not store that warning, so resendCorrections may have to send the count again.
+// failover already. Callers use it if the count says that acknowledged writes may be among those transactions.
 func (c *Counter) saveCorrection(change state.RoleChange, missing state.Missing) {
 	statedir.Open[[]correction](c.Files, statedir.CorrectionsFile).Update(func(saved *[]correction) {
 		if !slices.ContainsFunc(*saved, func(entry correction) bool { return entry.describes(change) }) {
@@ -62,13 +60,12 @@ func (c *Counter) correctedFailovers(recorded []state.RoleChange) []state.RoleCh
 }
 
 // resendCorrections sends locally saved corrections to the Raft leader again, if Raft lacks them. A correction is a
-// count of a failover's lost transactions, with a warning that acknowledged writes may be among them. Resending is
-// needed because a leader of an older release stores the count without the warning.
+// count of a failover's lost transactions, with a warning that acknowledged writes may be among them.
 func (c *Counter) resendCorrections(ctx context.Context, cluster *model.ConsensusState) {
 	for _, change := range c.correctedFailovers(cluster.Failovers) {
 		missing := change.Failover.Missing
 		if err := c.Raft.RecordDataLoss(ctx, change, missing); err != nil {
-			c.Logger.Warn("cannot record that a failover may have lost acknowledged writes; upgrade resilver on the Raft leader if it is older",
+			c.Logger.Warn("cannot record that a failover may have lost acknowledged writes",
 				"leader", cluster.Leader, "transactions", missing.Transactions, "error", err)
 		}
 	}

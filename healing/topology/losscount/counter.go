@@ -110,7 +110,7 @@ func (c *Counter) recordDataLoss(ctx context.Context, cluster model.ConsensusSta
 		missing.RevisedAt = state.StampOf(time.Now())
 	}
 	if missing.SemiSyncSkipped {
-		c.saveCorrection(failover, missing) // keep a local copy, because an older Raft leader drops that flag
+		c.saveCorrection(failover, missing)
 	}
 	return c.Raft.RecordDataLoss(ctx, failover, missing)
 }

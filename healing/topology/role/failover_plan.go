@@ -109,7 +109,7 @@ func (p *failoverPlan) unresponsiveFor() time.Duration {
 // sidecar has seen the primary alive, the result is the longest time for which one has watched it.
 func (p *failoverPlan) sinceSeenAlive() time.Duration {
 	since, seen := p.minAge(func(s model.Liveness) *time.Duration {
-		if s.SinceSeenAlive == nil && (s.Last != nil || s.SinceProbeReply != nil) { // an older release
+		if s.SinceSeenAlive == nil && (s.Last != nil || s.SinceProbeReply != nil) { // release 0.6
 			return &s.UnresponsiveFor
 		}
 		return s.SinceSeenAlive
