@@ -10,6 +10,7 @@ import (
 
 	"resilver/watchdog/state"
 	"resilver/watchdog/sys/proc"
+	"resilver/watchdog/sys/safefile"
 )
 
 // readRunID identifies the process at the other end of a connection, or returns "" if it cannot. A connection does not
@@ -32,12 +33,14 @@ func readRunID(ctx context.Context, conn *sql.Conn, listenerPID int) (state.RunI
 	return runIDOfPIDFile(pidFile), nil
 }
 
+const maxPIDFileBytes = 32
+
 func runIDOfPIDFile(path string) state.RunID {
 	info, err := os.Stat(path)
 	if err != nil {
 		return ""
 	}
-	pid, err := os.ReadFile(path)
+	pid, err := safefile.ReadFile(path, maxPIDFileBytes)
 	if err != nil {
 		return ""
 	}
