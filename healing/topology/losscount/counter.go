@@ -43,7 +43,8 @@ type Counter struct {
 // demotedServer is an observation of the server, with the crash detector's verdict at that time.
 type demotedServer struct {
 	state.Observation
-	intact bool // no crash can have removed transactions from it
+	epoch  uint64 // of the primary record that the sidecar knew then
+	intact bool   // no crash can have removed transactions from it
 }
 
 // Observe stores the probe if the server is read-only and has no source, as a former primary is before it rejoins.
@@ -58,7 +59,11 @@ func (c *Counter) Observe(r *pass.Result) {
 	case obs.Reachable && len(obs.Sources) == 0:
 		crash, crashed := c.Crashes.Crash()
 		unverified := crashed && !crash.Verified
-		c.demoted.Store(&demotedServer{Observation: obs, intact: c.Crashes.Intact() && !unverified})
+		demoted := &demotedServer{Observation: obs, intact: c.Crashes.Intact() && !unverified}
+		if record := r.View.Primary; record != nil {
+			demoted.epoch = record.Epoch
+		}
+		c.demoted.Store(demoted)
 	}
 }
 
@@ -82,7 +87,7 @@ func (c *Counter) recordDataLoss(ctx context.Context, cluster model.ConsensusSta
 	if demoted == nil {
 		return nil
 	}
-	failover, ok := uncountedFailover(cluster, c.Node, demoted.At)
+	failover, ok := uncountedFailover(cluster, c.Node, demoted)
 	if !ok {
 		return nil
 	}
@@ -116,10 +121,10 @@ func (c *Counter) recordDataLoss(ctx context.Context, cluster model.ConsensusSta
 }
 
 // uncountedFailover returns the latest failover in which the given node was the failed primary. The bool is true if the
-// transactions lost in that failover are not counted yet, and can be counted from a probe of the node made at
-// observedAt. That probe must show the data that the node had when it failed. So the probe must be newer than the
+// transactions lost in that failover are not counted yet, and can be counted from the probe in demoted.
+// That probe must show the data that the node had when it failed. So the probe must be newer than the
 // failure, and the node must not have been rebuilt or been the primary again since.
-func uncountedFailover(cluster model.ConsensusState, node string, observedAt time.Time) (state.RoleChange, bool) {
+func uncountedFailover(cluster model.ConsensusState, node string, demoted *demotedServer) (state.RoleChange, bool) {
 	i := slices.IndexFunc(cluster.Failovers, func(change state.RoleChange) bool { return change.From == node })
 	if i < 0 || cluster.Primary == nil || cluster.Failovers[i].Failover.Missing.Compared {
 		return state.RoleChange{}, false
@@ -129,11 +134,13 @@ func uncountedFailover(cluster model.ConsensusState, node string, observedAt tim
 
 	latest := cluster.Primary.RoleChange
 	demotedAgain := latest != nil && latest.From == node && latest.StartEpoch != failover.StartEpoch
+	datedLater := demoted.At.After(failedAt) // by two hosts' clocks; the epoch shows it if this one is behind
 	rebuilt := slices.ContainsFunc(cluster.History, func(r model.Record) bool {
 		return r.Node == node && r.Kind().ReplacesData() && !r.NotAttempted &&
-			r.Started.After(failedAt) && r.Started.Before(observedAt)
+			r.Started.After(failedAt) && (!datedLater || r.Started.Before(demoted.At))
 	})
-	return failover, observedAt.After(failedAt) && cluster.Primary.Node != node && !demotedAgain && !rebuilt
+	isLater := datedLater || demoted.epoch > failover.StartEpoch
+	return failover, isLater && cluster.Primary.Node != node && !demotedAgain && !rebuilt
 }
 
 // NeverAcknowledged reports whether clients never got an OK for the errant transactions that span describes. That is
