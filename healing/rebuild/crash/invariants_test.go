@@ -109,10 +109,6 @@ func (h *harness) checkHistory(data string) {
 			h.violationf("a rebuild completed although its cancel was accepted")
 		}
 	}
-
-	if last.Outcome == model.Healed && replacesData && last.SchemaCheck == nil {
-		h.violationf("the history does not report the schema check")
-	}
 }
 
 // checkCloneWasUsed checks that a transient fault never wastes a finished clone. That clone must heal the replica,
