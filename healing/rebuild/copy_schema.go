@@ -46,12 +46,9 @@ func (r *Rebuild) checkCloneSchema(ctx context.Context, db *mysql.Server) error 
 	}
 
 	primary := r.journal.Primary
-	var cloneSchema model.SchemaSnapshot
-	var err error
-	if len(r.primarySchema.Hashes) > 0 { // otherwise the clone can lack nothing
-		if cloneSchema, err = db.SchemaSnapshot(ctx); err != nil {
-			return err
-		}
+	cloneSchema, err := db.SchemaSnapshot(ctx)
+	if err != nil {
+		return err
 	}
 
 	latestPrimarySchema := *r.primarySchema
