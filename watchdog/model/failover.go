@@ -114,8 +114,9 @@ type Liveness struct {
 	// ProbeReply is the result of the last direct probe since the last renewal.
 	ProbeReply ProbeReply `json:"probe_reply,omitempty"`
 	Last       *LastSeen  `json:"last,omitempty"`
-	// ProtectedFor is how long this sidecar has seen the record say that semi-sync protects commits.
-	ProtectedFor time.Duration `json:"protected_for,omitempty"`
+	// ProtectedFor is the time since this sidecar saw the record begin to say that semi-sync protects commits; nil if it
+	// did not see that.
+	ProtectedFor *time.Duration `json:"protected_for,omitempty"`
 	// Shutdown comes from the last renewal.
 	Shutdown Shutdown `json:"shutdown,omitempty"`
 }

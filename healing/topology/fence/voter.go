@@ -20,8 +20,10 @@ type LeaseVoter struct {
 	mu            sync.Mutex
 	promisedUntil time.Time // when the last promise to any node expires
 
-	protection       state.Stamp // ManagedSemiSync.Since, only as the name of a period of protection
-	protectionSeenAt time.Time   // when this voter first saw that
+	// sawUnprotected is set while the last current record that this voter knows of has not said that semi-sync protects
+	// commits. protectedAt is when it saw that change, and zero if it did not.
+	sawUnprotected bool
+	protectedAt    time.Time
 
 	primary          string        // the node that the fields below describe
 	aliveAt          time.Time     // when its mysqld may last have responded
@@ -77,6 +79,7 @@ func (v *LeaseVoter) Renew(node string, req model.LeaseRenewal) error {
 	}
 
 	v.trackPrimary(node)
+	v.trackProtection(record, record != nil && req.Epoch <= record.Epoch)
 	v.renewedAt = now
 	v.probeReplyAt = time.Time{}
 	v.probeReply = model.NoReply
@@ -145,7 +148,10 @@ func (v *LeaseVoter) Liveness() (liveness model.Liveness, epoch uint64) {
 	liveness.UnresponsiveFor = time.Since(v.aliveAt)
 	liveness.SinceRenewal = time.Since(v.renewedAt)
 	liveness.SidecarStopped = v.aliveAt.Sub(v.sidecarStoppedAt) < maxShutdownTime
-	liveness.ProtectedFor = v.protectedFor(record.SemiSync)
+	v.trackProtection(record, false)
+	if !v.protectedAt.IsZero() {
+		liveness.ProtectedFor = new(time.Since(v.protectedAt))
+	}
 	liveness.Shutdown = v.shutdown
 	liveness.ProbeReply = v.probeReply
 	if !v.seenAliveAt.IsZero() {
@@ -168,17 +174,16 @@ func (v *LeaseVoter) Overdue() bool {
 	return lease != nil && liveness.SinceRenewal > lease.TTL()/2
 }
 
-// protectedFor returns how long this voter has seen the record say that semi-sync protects commits. The record's own
-// time is by another host's clock. The caller holds mu.
-func (v *LeaseVoter) protectedFor(managed *state.ManagedSemiSync) time.Duration {
-	if !managed.Protected() {
-		v.protectionSeenAt = time.Time{}
-		return 0
+// trackProtection notes when the record begins to say that semi-sync protects commits. The record's own time is by
+// another host's clock. current says that the record is known not to be an old one, such as a restarted sidecar has. The
+// caller holds mu.
+func (v *LeaseVoter) trackProtection(record *state.PrimaryRecord, current bool) {
+	switch {
+	case !record.ManagedSemiSync().Protected():
+		v.sawUnprotected, v.protectedAt = v.sawUnprotected || current, time.Time{}
+	case v.sawUnprotected:
+		v.sawUnprotected, v.protectedAt = false, time.Now()
 	}
-	if v.protectionSeenAt.IsZero() || !v.protection.Equal(managed.Since.Time) {
-		v.protection, v.protectionSeenAt = managed.Since, time.Now()
-	}
-	return time.Since(v.protectionSeenAt)
 }
 
 // Run probes the primary's mysqld whenever the primary has stopped renewing its lease, until ctx is cancelled. self is

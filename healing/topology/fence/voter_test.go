@@ -42,3 +42,18 @@ func TestOnlyANewSidecarRulesOutAShutdown(t *testing.T) {
 		})
 	}
 }
+
+func TestVoterDatesOnlyAProtectionThatItSawBegin(t *testing.T) {
+	for primaryEpoch, wantDated := range map[uint64]bool{5: true, 8: false} { // at 8, the voter's record is an old one
+		record := &state.PrimaryRecord{Node: "db1", Epoch: 5, Lease: &state.PrimaryLease{FailoverAfter: 10 * time.Second}}
+		voter := NewLeaseVoter(func() *state.PrimaryRecord { return record })
+		if err := voter.Renew("db1", model.LeaseRenewal{Epoch: primaryEpoch}); err != nil {
+			t.Fatal(err)
+		}
+
+		record.Epoch, record.SemiSync = 8, &state.ManagedSemiSync{Guaranteed: 1}
+		if liveness, _ := voter.Liveness(); (liveness.ProtectedFor != nil) != wantDated {
+			t.Errorf("with the primary at epoch %d: %v", primaryEpoch, liveness.ProtectedFor)
+		}
+	}
+}

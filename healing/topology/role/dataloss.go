@@ -25,11 +25,19 @@ func (p *failoverPlan) semiSyncWasActive() bool {
 		return p.record.Lease.SemiSync != nil && !seenOff
 	}
 
-	// A probe from before the record said so may predate the start of semi-sync. Only a later probe that finds semi-sync
-	// off shows that an operator has turned it off.
-	isLater := func(status *model.FailoverStatus) bool { return last.Ago < status.Liveness.ProtectedFor }
-	turnedOff := seenOff && (p.steppedDownServer() != nil || p.countVoters(isLater) > 0)
-	return managed.Protected() && !turnedOff
+	return managed.Protected() && (!seenOff || p.predatesProtection(last))
+}
+
+// predatesProtection reports whether the primary is known to have been seen before its record began to say that semi-sync
+// protects commits. If semi-sync was off at any other time, an operator may have turned it off.
+func (p *failoverPlan) predatesProtection(last *model.LastSeen) bool {
+	var protectedFor []time.Duration
+	for _, status := range p.witnesses() {
+		if d := status.Liveness.ProtectedFor; d != nil {
+			protectedFor = append(protectedFor, *d)
+		}
+	}
+	return p.steppedDownServer() == nil && len(protectedFor) > 0 && last.Ago >= slices.Max(protectedFor)
 }
 
 // failoverSuspended reports whether resilver manages semi-sync, but the primary's last commits did not wait for a

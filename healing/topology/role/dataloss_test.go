@@ -144,3 +144,23 @@ func TestBlockedFailoverSaysToStartOnlyWhatIsDown(t *testing.T) {
 		}
 	}
 }
+
+func TestSemiSyncThatWasSeenOffCountsUnlessProtectionBeganLater(t *testing.T) {
+	for name, c := range map[string]struct {
+		protectedFor *time.Duration
+		active       bool
+	}{
+		"protection began after the probe":  {new(9 * time.Second), true},
+		"protection began before the probe": {new(time.Minute), false},
+		"no voter saw it begin":             {nil, false},
+	} {
+		liveness := model.Liveness{Last: &model.LastSeen{Ago: 10 * time.Second}, ProtectedFor: c.protectedFor}
+		plan := &failoverPlan{
+			record:   &state.PrimaryRecord{Node: "db1", SemiSync: &state.ManagedSemiSync{Guaranteed: 1}},
+			replicas: map[string]*model.FailoverStatus{"db2": {Liveness: liveness}, "db3": {}},
+		}
+		if active := plan.semiSyncWasActive(); active != c.active {
+			t.Errorf("%s: active is %t", name, active)
+		}
+	}
+}
