@@ -84,14 +84,6 @@ type LastWritable struct {
 	Epoch uint64 `json:"epoch,omitempty"`
 }
 
-// After reports whether w is later than other. Both must be about the same server.
-func (w LastWritable) After(other LastWritable) bool {
-	if w.Epoch != 0 && other.Epoch != 0 && w.Epoch != other.Epoch {
-		return w.Epoch > other.Epoch
-	}
-	return w.At.After(other.At.Time)
-}
-
 func (a *Acceptance) String() string {
 	return fmt.Sprintf("%s declared %s the source of truth at %s", a.By, a.Node, a.At)
 }

@@ -27,10 +27,10 @@ func (p *failoverPlan) lastWritable() (last model.LastWritable) {
 		if seen.ServerUUID != p.record.ServerUUID || !p.record.SincePromotion(seen.Epoch, seen.At) {
 			continue
 		}
-		if seen.After(last) {
+		if seen.At.After(last.At.Time) {
 			last = seen
 		}
-		if seen.Executed != "" && seen.After(withGTIDs) { // gossip omits a long set
+		if seen.Executed != "" && seen.At.After(withGTIDs.At.Time) { // gossip omits a long set
 			withGTIDs = seen
 		}
 	}
