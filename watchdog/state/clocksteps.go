@@ -53,6 +53,7 @@ func (m *Memory) dateConditions(conditions []Condition, now time.Time) {
 		switch {
 		case c.Since.IsZero():
 			conditions[i].Since = m.conditionSince(c, now)
+		case c.ID == HistoryLost: // its date names the accept that it results from, and no remedy is due by its age
 		case c.Is(DataFault):
 			date := findingDate{id: c.ID, given: c.Since, since: c.Since}
 			same := func(known findingDate) bool { return known.id == c.ID && known.given.Equal(c.Since.Time) }

@@ -8,7 +8,7 @@ import (
 func TestFaultKeepsItsAgeWhenTheClockIsSet(t *testing.T) {
 	for name, in := range map[string]Inputs{
 		"a stopped thread": {Current: observation(onApplier(1032, "Can't find record"))},
-		"a finding":        {Current: observation(), DataConditions: []Condition{{ID: HistoryLost, Since: StampOf(clock(0))}}},
+		"a finding":        {Current: observation(), DataConditions: []Condition{{ID: ObjectsMissing, Since: StampOf(clock(0))}}},
 	} {
 		for _, step := range []time.Duration{-72 * time.Hour, 72 * time.Hour} {
 			in.ClockSteps = 0
@@ -28,9 +28,17 @@ func TestFaultKeepsItsAgeWhenTheClockIsSet(t *testing.T) {
 }
 
 func TestFindingFromTheFutureAgesFromItsFirstPass(t *testing.T) {
-	in := Inputs{Current: observation(), DataConditions: []Condition{{ID: HistoryLost, Since: StampOf(clock(9000))}}}
+	in := Inputs{Current: observation(), DataConditions: []Condition{{ID: ObjectsMissing, Since: StampOf(clock(9000))}}}
 	_, m := Assess(Memory{}, in, clock(0))
 	if s, _ := Assess(m, in, clock(10)); !s.Since.Equal(clock(0)) {
 		t.Errorf("since %s", s.Since)
+	}
+}
+
+func TestLostHistoryKeepsTheDateOfItsAccept(t *testing.T) {
+	accepted := StampOf(clock(9000))
+	in := Inputs{Current: observation(), DataConditions: []Condition{{ID: HistoryLost, Since: accepted}}}
+	if s, _ := Assess(Memory{}, in, clock(0)); !s.Get(HistoryLost).Since.Equal(accepted.Time) {
+		t.Errorf("since %s", s.Get(HistoryLost).Since)
 	}
 }
