@@ -17,7 +17,7 @@ type Inputs struct {
 	// DataConditions are data problems found by the schema check, row scans and history loss detection. Replication may
 	// run without an error despite them.
 	DataConditions []Condition
-	// RoleConditions are the conditions that package role reports.
+	// RoleConditions are the results of the other components' checks; see package pass.
 	RoleConditions []Condition
 	// Fenced is set if the server was set read-only because the primary lease had run out.
 	Fenced bool
@@ -199,7 +199,7 @@ func (m *Memory) assessReplication(in *Inputs, now time.Time) State {
 // sidecarConditions returns the conditions that other parts of the sidecar have found, as far as they apply to the
 // server in its present state. in.DataConditions come from checks of the schema, the rows and the GTID history. Most of
 // them mean that the data differs from the primary's, so the primary itself keeps only those that count as faults.
-// in.RoleConditions come from package role, which handles switchover and failover.
+// in.RoleConditions concern switchover, failover, crashes and the like.
 func (in *Inputs) sidecarConditions(role Role, now time.Time) []Condition {
 	var found []Condition
 	for _, c := range in.DataConditions {
