@@ -85,7 +85,10 @@ func (n *Node) hasCauseForRebuild() bool {
 	primary := c.Primary().lastServer
 	hasErrantRow := slices.ContainsFunc(n.lastServer.Rows(), func(id int64) bool { return !primary.HasRow(id) })
 	lacksStrayRow := slices.ContainsFunc(c.data.strayRows, func(id int64) bool { return primary.HasRow(id) && !n.lastServer.HasRow(id) })
-	isBroken := !n.servedSince(machine.Now().Add(-5*time.Second)) || machine.Now().Sub(n.applierFailedAt) < statusLag ||
+	st, _ := n.Server()
+	channel := st.Channel // an I/O thread runs for a moment before it gets a fatal error
+	receiverFailed := channel != nil && !channel.ReceiverRunning && channel.ReceiverErrno != 0
+	isBroken := receiverFailed || !n.servedSince(machine.Now().Add(-5*time.Second)) || machine.Now().Sub(n.applierFailedAt) < statusLag ||
 		n.Source() != c.Primary()
 	return hasErrantRow || lacksStrayRow || n.notDurable || isBroken && (c.data.logsDiscarded || len(c.data.strayRows) > 0)
 }
