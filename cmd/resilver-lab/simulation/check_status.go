@@ -117,7 +117,8 @@ func (n *Node) checkNoWrites(status *admin.Status) {
 		return
 	}
 	machine.After(2*time.Second, func() {
-		if primary.lastCommitAt.After(asked.Add(time.Second)) && asked.Sub(primary.committingSince) > statusLag {
+		wasReadOnly := asked.Sub(primary.madeWritableAt) < statusLag // a fence can be too short to end the run of commits
+		if !wasReadOnly && primary.lastCommitAt.After(asked.Add(time.Second)) && asked.Sub(primary.committingSince) > statusLag {
 			n.c.Failf("the status on %s has said %q, but clients commit on %s", n, status.Verdict.Summary, primary)
 		}
 	})
