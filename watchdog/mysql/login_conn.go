@@ -142,7 +142,7 @@ type noPublicKeyConn struct {
 	packetBlocked      bool
 }
 
-var errPasswordWithheld = errors.New("password not sent: it would be encrypted with an unverified key from the remote host")
+var errPasswordWithheld = errors.New("login not completed: the source asks for an authentication that resilver does not use without verified TLS")
 
 // clientSSL is the capability flag with which a server offers TLS, and a client requests it.
 const clientSSL = 1 << 11

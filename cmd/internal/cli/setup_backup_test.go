@@ -129,9 +129,9 @@ func TestSetupRefusesBackupSettings(t *testing.T) {
 		bucket + "--backup-s3-endpoint 127.0.0.1":          "--backup-s3-endpoint: ",
 		bucket + "--backup-s3-credentials-file absent.ini": "no such file",
 		bucket + "--backup-s3-credentials-file bare":       "aws_access_key_id",
-		dir + "--add":                    "cannot be combined",
-		dir + "--remove db2":             "cannot be combined",
-		dir + "--replace-ca --from copy": "make other changes afterwards",
+		dir + "--add":                                      "cannot be combined",
+		dir + "--remove db2":                               "cannot be combined",
+		dir + "--replace-ca --from copy":                   "make other changes afterwards",
 	} {
 		if output, code := runSetup(t, args+twoAndArbiter); code != exitUsage || !strings.Contains(output, want) || strings.Contains(output, "s3cret") {
 			t.Errorf("%s: exit %d, want %q\n%s", args, code, want, output)

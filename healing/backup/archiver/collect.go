@@ -23,15 +23,16 @@ var errReusedGTID = errors.New("a GTID was used twice or out of order, which gti
 
 // lackError means that this node's binary logs cannot supply the next transactions. Another node's may.
 type lackError struct {
-	error
+	err     error
 	damaged bool // they may be there, but cannot be read
 	// fix is set only if no other node's logs can help. It says how to remove the cause.
 	fix string
 }
 
-func (e *lackError) Unwrap() error { return e.error }
+func (e *lackError) Error() string { return e.err.Error() }
+func (e *lackError) Unwrap() error { return e.err }
 
-func lacks(format string, args ...any) error { return &lackError{error: fmt.Errorf(format, args...)} }
+func lacks(format string, args ...any) error { return &lackError{err: fmt.Errorf(format, args...)} }
 
 // cursor is where this node's logs continue after a segment that this process has written.
 type cursor struct {
@@ -125,8 +126,8 @@ func (c *collector) visit(t binlog.Scanned) error {
 	case t.GTID.IsMariaDB() && c.isOutOfOrder(t.GTID):
 		// The replicas have the same GTIDs, and might not notice their order.
 		return &lackError{
-			error: fmt.Errorf("%w: %s", errReusedGTID, t.GTID),
-			fix:   "give each external source its own gtid_domain_id, and set gtid_strict_mode=ON",
+			err: fmt.Errorf("%w: %s", errReusedGTID, t.GTID),
+			fix: "give each external source its own gtid_domain_id, and set gtid_strict_mode=ON",
 		}
 	case c.archived.HasReached(t.GTID):
 		if c.afterOldHole && c.selection.Count > 0 && !c.start.HasReached(t.GTID) {
@@ -241,7 +242,7 @@ func (c *collector) scan(ctx context.Context, logs binlog.Logs, from cursor) err
 	case lacking, afterHole, ctx.Err() != nil, isAccessError(err):
 		return err
 	case err != nil:
-		return &lackError{error: err, damaged: !errors.Is(err, fs.ErrNotExist)}
+		return &lackError{err: err, damaged: !errors.Is(err, fs.ErrNotExist)}
 	case !c.isFull() && !c.after().Reaches(c.target):
 		return c.notFound(c.target)
 	}

@@ -41,7 +41,7 @@ func (a *Archiver) checkIncident(ctx context.Context, logs binlog.Logs, archived
 		return nil
 	}
 	return &lackError{
-		error:   binlog.ErrIncident,
+		err:     binlog.ErrIncident,
 		damaged: true,
 		fix:     "see mysqld's error log for the cause, which is often a low max_binlog_stmt_cache_size or a full tmpdir",
 	}

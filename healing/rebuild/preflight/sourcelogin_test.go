@@ -220,7 +220,7 @@ func TestDownServerLoginIsTestedOnlyInSameNamespace(t *testing.T) {
 }
 
 // TestMalformedGreetingDoesNotCrashSidecar is kept apart from the other tests of TryLogin, because the driver leaks a
-// goroutine when it panics.
+// goroutine if it panics.
 func TestMalformedGreetingDoesNotCrashSidecar(t *testing.T) {
 	for name, says := range map[string]string{
 		"a greeting of one byte": "\x01\x00\x00\x00\x0a",
@@ -240,7 +240,7 @@ func TestMalformedGreetingDoesNotCrashSidecar(t *testing.T) {
 			}
 		}()
 		err = mysql.TryLogin(t.Context(), mysql.SourceConfig{Host: "127.0.0.1", Port: at.Addr().(*net.TCPAddr).Port, User: "repl", Password: secret.New("x")})
-		if err == nil || errors.Is(err, mysql.ErrLoginRefused) || !strings.Contains(err.Error(), "invalid MySQL protocol response") {
+		if err == nil || errors.Is(err, mysql.ErrLoginRefused) || mysql.ServerResponded(err) {
 			t.Errorf("%s: %v", name, err)
 		}
 		<-done

@@ -121,6 +121,7 @@ func TestGuard(t *testing.T) {
 			close(began)
 			<-r.Context().Done()
 			close(ended)
+			panic(http.ErrAbortHandler) // otherwise the server lingers over the unread body
 		}
 	})}
 	at, err := net.Listen("tcp", "127.0.0.1:0")
