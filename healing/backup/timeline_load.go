@@ -52,10 +52,9 @@ func (d storeDirs) timelinesOf(clusterID string) []string {
 
 // parseTimelineDir returns what the name of a timeline's directory says about it, or nothing for any other name.
 func parseTimelineDir(dir string) TimelineInfo {
-	rest := strings.TrimPrefix(dir, timelinePrefix)
-	dash := strings.LastIndex(rest, "-")
-	number, _ := strconv.Atoi(rest[dash+1:])
-	if info := (TimelineInfo{Version: timelineVersion, ClusterID: rest[:max(dash, 0)], Number: number}); info.dir() == dir {
+	clusterID, digits, _ := strings.CutLast(strings.TrimPrefix(dir, timelinePrefix), "-")
+	number, _ := strconv.Atoi(digits)
+	if info := (TimelineInfo{Version: timelineVersion, ClusterID: clusterID, Number: number}); info.dir() == dir {
 		return info
 	}
 	return TimelineInfo{}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strings"
 	"time"
+	"uuid"
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/rebuild/journal"
@@ -68,11 +69,6 @@ func (r *Rebuild) assignTemporaryIdentity() (serverID uint32, restore func() err
 		serverID = binary.BigEndian.Uint32(b[:]) | 1<<31 // above the range that people usually assign
 	}
 
-	uuid, err := newUUID()
-	if err != nil {
-		return 0, nil, err
-	}
-
 	var original []byte
 	if r.journal.Flavor == "mariadb" { // MariaDB has no server_uuid
 		return serverID, func() error { return nil }, nil
@@ -80,7 +76,7 @@ func (r *Rebuild) assignTemporaryIdentity() (serverID uint32, restore func() err
 
 	err = datadir.EditFile(r.journal.Staged, autoCnf, func(b []byte) []byte {
 		original = b
-		return autoCnfContents(uuid)
+		return autoCnfContents(uuid.NewV4().String())
 	})
 	if err == nil && original == nil {
 		err = errors.New("cannot set server_uuid: the clone has no auto.cnf")

@@ -1,9 +1,8 @@
 package rebuild
 
 import (
-	"crypto/rand"
 	"errors"
-	"fmt"
+	"uuid"
 
 	"resilver/healing/node/datadir"
 	"resilver/healing/rebuild/journal"
@@ -43,14 +42,11 @@ func (r *Rebuild) assignNewUUID() error {
 	if r.journal.Flavor == "mariadb" || r.journal.NewUUID != "" {
 		return r.writeUUID()
 	}
-	uuid, err := newUUID()
-	if err == nil {
-		err = r.updateJournal(func(j *journal.Journal) { j.NewUUID = uuid })
-	}
-	if err != nil {
+	serverUUID := uuid.NewV4().String()
+	if err := r.updateJournal(func(j *journal.Journal) { j.NewUUID = serverUUID }); err != nil {
 		return err
 	}
-	r.log.Info("assigning a new server_uuid to the rebuilt server", "was", r.journal.UUID, "server_uuid", uuid)
+	r.log.Info("assigning a new server_uuid to the rebuilt server", "was", r.journal.UUID, "server_uuid", serverUUID)
 	return r.writeUUID()
 }
 
@@ -76,14 +72,3 @@ const autoCnf = "auto.cnf"
 
 // autoCnfContents returns the contents of an auto.cnf file that sets MySQL's server_uuid to uuid.
 func autoCnfContents(uuid string) []byte { return []byte("[auto]\nserver-uuid=" + uuid + "\n") }
-
-// newUUID returns a random UUID (RFC 9562, version 4).
-func newUUID() (string, error) {
-	b := make([]byte, 16)
-	if _, err := rand.Read(b); err != nil {
-		return "", err
-	}
-	b[6] = b[6]&0x0f | 0x40
-	b[8] = b[8]&0x3f | 0x80
-	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:]), nil
-}

@@ -126,8 +126,8 @@ func portFailureReason(check model.PortCheck) string {
 // connectErrorCause returns the part of a dial error after "connect: ", such as "connection refused". Other errors are
 // returned unchanged.
 func connectErrorCause(err string) string {
-	if i := strings.LastIndex(err, "connect: "); i >= 0 {
-		return err[i+len("connect: "):]
+	if _, cause, found := strings.CutLast(err, "connect: "); found {
+		return cause
 	}
 	return err
 }

@@ -81,12 +81,12 @@ func Cut(gtid string) (Source, uint64, error) {
 		separator = ":"
 	}
 
-	at := strings.LastIndex(gtid, separator)
-	number, err := strconv.ParseUint(gtid[at+1:], 10, 64)
-	if at <= 0 || err != nil {
+	source, digits, _ := strings.CutLast(gtid, separator)
+	number, err := strconv.ParseUint(digits, 10, 64)
+	if source == "" || err != nil {
 		return "", 0, fmt.Errorf("%q is not a GTID", gtid)
 	}
-	return Source(gtid[:at]), number, nil
+	return Source(source), number, nil
 }
 
 // Elements returns the non-empty comma-separated parts of a set, without surrounding whitespace.

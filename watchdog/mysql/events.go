@@ -121,12 +121,10 @@ func (ss *session) alterEvent(ctx context.Context, event *row, status string, ke
 
 // quoteDefiner quotes a definer of the form user@host for a statement. It returns false if there is no @.
 func quoteDefiner(definer, flavor string) (string, bool) {
-	separator := strings.LastIndex(definer, "@") // the user name may also contain an @
-	if separator < 0 {
+	user, host, found := strings.CutLast(definer, "@") // the user name may also contain an @
+	if !found {
 		return "", false
 	}
-
-	user, host := definer[:separator], definer[separator+1:]
 	if host == "" && flavor == flavorMariaDB { // a MariaDB role has no host
 		return quote.Identifier(user), true
 	}
