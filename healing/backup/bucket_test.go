@@ -127,6 +127,9 @@ func TestBackupInColdStorageIsNotGood(t *testing.T) {
 }
 
 func TestStrayJSONTakesLittleMemory(t *testing.T) {
+	// Decoding a million empty values takes more. The figure includes garbage, of which the race detector makes about
+	// 80 MB, because it empties the JSON decoder's pools.
+	const maxMegabytes = 110
 	for name, content := range map[string][3]string{
 		"stray/manifest.json":  {`{"files":[`, `{},`, `{}]}`},
 		"paths/manifest.json":  {`{"files":[`, `{"path":"` + strings.Repeat("p", 60) + `"},`, `{}]}`},
@@ -144,7 +147,7 @@ func TestStrayJSONTakesLittleMemory(t *testing.T) {
 		runtime.ReadMemStats(&before)
 		catalog, err := h.repo.Catalog(t.Context(), "")
 		runtime.ReadMemStats(&after)
-		if allocated := (after.TotalAlloc - before.TotalAlloc) >> 20; err != nil || len(catalog.Backups) != 2 || allocated > 48 {
+		if allocated := (after.TotalAlloc - before.TotalAlloc) >> 20; err != nil || len(catalog.Backups) != 2 || allocated > maxMegabytes {
 			t.Errorf("%s of 4 MB: %d backups after allocating %d MB: %v", name, len(catalog.Backups), allocated, err)
 		}
 	}
