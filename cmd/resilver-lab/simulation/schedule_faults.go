@@ -110,7 +110,9 @@ func (s *schedule) stepClock(n *Node, d time.Duration) {
 	case 0:
 		offset = s.between(0, 2*maxClockStep).Round(time.Millisecond) - maxClockStep
 	case 1:
-		offset = n.serverStartedAt.Sub(machine.Now()) // a mysqld that starts now gets the start time of the last one
+		if !n.serverStartedAt.IsZero() { // an arbiter has no mysqld
+			offset = n.serverStartedAt.Sub(machine.Now()) // a mysqld that starts now gets the start time of the last one
+		}
 	}
 	if s.Replicas[s.Nodes[len(s.Nodes)-1].Name].Delay > 0 {
 		offset = max(-time.Minute, min(offset, time.Minute)) // the servers would add it to the delay
