@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -127,9 +128,10 @@ func TestBackupInColdStorageIsNotGood(t *testing.T) {
 }
 
 func TestStrayJSONTakesLittleMemory(t *testing.T) {
-	// Decoding a million empty values takes more. The figure includes garbage, of which the race detector makes about
-	// 80 MB, because it empties the JSON decoder's pools.
-	const maxMegabytes = 110
+	maxMegabytes := uint64(48)
+	if build, ok := debug.ReadBuildInfo(); ok && slices.Contains(build.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		maxMegabytes = 110 // the race detector empties the JSON decoder's pools, which makes about 80 MB of garbage
+	}
 	for name, content := range map[string][3]string{
 		"stray/manifest.json":  {`{"files":[`, `{},`, `{}]}`},
 		"paths/manifest.json":  {`{"files":[`, `{"path":"` + strings.Repeat("p", 60) + `"},`, `{}]}`},

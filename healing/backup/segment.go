@@ -11,7 +11,6 @@ import (
 	"io"
 	"io/fs"
 	"path"
-	"strings"
 	"time"
 
 	"github.com/klauspost/compress/zstd"
@@ -64,8 +63,11 @@ type storedSegment struct {
 func (t *Timeline) checksum(description []byte, contained string) string {
 	var compact bytes.Buffer
 	_ = json.Compact(&compact, description) // invalid JSON gets a wrong checksum
-	covered := strings.Replace(compact.String(), `"checksum":"`+contained+`"`, `"checksum":""`, 1)
-	return fmt.Sprintf("%x", sha256.Sum256([]byte(t.dir()+covered)))
+	covered := bytes.Replace(compact.Bytes(), []byte(`"checksum":"`+contained+`"`), []byte(`"checksum":""`), 1)
+	sum := sha256.New()
+	sum.Write([]byte(t.dir()))
+	sum.Write(covered)
+	return fmt.Sprintf("%x", sum.Sum(nil))
 }
 
 // Commits counts the transactions that were committed in one second.
