@@ -14,6 +14,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	driver "github.com/go-sql-driver/mysql"
+
 	"resilver/config/secret"
 	"resilver/healing/node/mysqld"
 	"resilver/watchdog/model"
@@ -240,7 +242,7 @@ func TestMalformedGreetingDoesNotCrashSidecar(t *testing.T) {
 			}
 		}()
 		err = mysql.TryLogin(t.Context(), mysql.SourceConfig{Host: "127.0.0.1", Port: at.Addr().(*net.TCPAddr).Port, User: "repl", Password: secret.New("x")})
-		if err == nil || errors.Is(err, mysql.ErrLoginRefused) || mysql.ServerResponded(err) {
+		if errors.Is(err, mysql.ErrLoginRefused) || !errors.Is(err, driver.ErrMalformPkt) {
 			t.Errorf("%s: %v", name, err)
 		}
 		<-done
