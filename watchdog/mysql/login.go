@@ -55,8 +55,9 @@ var permanentRefusalErrnos = []uint16{
 //
 // It returns [ErrLoginUntested] if the login needs something that only mysqld's own client has: a network namespace,
 // cipher lists, revocation lists, a file that resilver cannot read, or a plugin that the driver lacks or the password
-// filter blocks (PARSEC). The same goes for a certificate that perhaps only Go's TLS rejects, and for a password that would have to be encrypted with a key from the
-// remote host (sha256_password without TLS, or source.PublicKeyPath, which resilver does not read).
+// filter blocks (PARSEC). The same goes for a certificate that perhaps only Go's TLS rejects, and for a password that
+// would have to be encrypted with a key from the remote host (sha256_password without TLS, or source.PublicKeyPath, which
+// resilver does not read).
 //
 // Any other error means that the source is unreachable or slow.
 func TryLogin(ctx context.Context, source SourceConfig) error {

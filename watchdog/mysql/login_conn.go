@@ -142,7 +142,8 @@ type noPublicKeyConn struct {
 	packetBlocked      bool
 }
 
-var errPasswordWithheld = errors.New("login not completed: the source asks for an authentication that resilver does not use without verified TLS")
+var errPasswordWithheld = errors.New("the source asks for PARSEC or an RSA-encrypted password, which resilver does not send on this connection; " +
+	"to have the login tested, replicate over TLS with a CA")
 
 // clientSSL is the capability flag with which a server offers TLS, and a client requests it.
 const clientSSL = 1 << 11
