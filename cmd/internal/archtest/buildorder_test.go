@@ -15,11 +15,6 @@ const sidecarPackage = "cmd/internal/sidecar"
 // remainingCycles are the references to a component that is built later, as "method uses field". None of these methods
 // is called before the sidecar runs.
 var remainingCycles = []string{
-	// The role changes replication through its reconciler, and that one plans with the role's state of this moment: whether
-	// a demotion has begun, and who has left semi-sync. A copy could start a thread during a role change.
-	"standing uses role",
-	"leaveSemiSync uses role",
-
 	// The loop's report and its verdict on writes depend on the role, as of the moment of the call. The role sends that
 	// report to its peers, and syncs the virtual IP with that verdict. Those of the last pass could show a demoted primary
 	// as writable.

@@ -7,6 +7,7 @@ import (
 	"resilver/config"
 	"resilver/healing/backup/keeper"
 	"resilver/healing/node/mysqld"
+	"resilver/healing/node/replication"
 	"resilver/healing/rebuild/boot"
 	"resilver/healing/rows/dataless"
 	"resilver/healing/topology/historyloss"
@@ -49,7 +50,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Leases:     s.raft,
 		Gatherer:   s.healer,
 		Healer:     &boundedHealer{Healer: s.healer},
-		Remediator: s.replication,
+		Remediator: replication.Remediator{Reconciler: s.replication, LeaveSemiSync: s.role.LeaveSemiSync},
 		Enforcer:   s.newReadOnlyEnforcer(),
 		Confirmer:  s.confirmer,
 		Logger:     s.opts.Logger,

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"resilver/config"
-	"resilver/healing/node/mysqld"
 	"resilver/healing/node/replication"
 	"resilver/healing/node/service"
 	"resilver/healing/rebuild/boot"
@@ -48,8 +47,6 @@ func (s *Sidecar) buildRole() error {
 		Renewal:      s.certificateRenewal(),
 	}
 
-	last, _ := s.recorder.LastSeen() // the recorder has logged the error
-	roleState := role.OpenState(s.files, last.Observation, last.Role, s.replication)
 	s.exceptions = &role.ExceptionWatcher{Server: s.server, Latest: s.latest, Logger: s.opts.Logger}
 	s.role = role.New(role.Options{
 		Exceptions:         s.exceptions,
@@ -57,7 +54,8 @@ func (s *Sidecar) buildRole() error {
 		Node:               s.cfg.Node.Name,
 		Priority:           s.cfg.Node.Priority,
 		Server:             s.server,
-		ServiceManager:     &mysqld.BoundedInstance{Instance: &s.instance},
+		ServiceManager:     s.roleStanding.ServiceManager,
+		Standing:           s.roleStanding,
 		Replication:        s.replication,
 		Consensus:          s.raft,
 		Peers:              s.replicationPeers(),
@@ -90,8 +88,6 @@ func (s *Sidecar) buildRole() error {
 		},
 		TriggerProbe: s.latest.TriggerProbe,
 		OnConfirmed:  s.confirmer.MarkConfirmed,
-		InitialState: roleState.Get(),
-		SaveState:    roleState.Set,
 		Failpoint:    s.opts.Failpoint,
 		Logger:       s.opts.Logger,
 	})
@@ -148,12 +144,6 @@ func (s *Sidecar) semiSyncPolicy() semisync.Policy {
 
 func (s *member) semiSyncMode() state.SemiSyncMode {
 	return state.SemiSyncMode(s.currentConfig().Policy.SemiSync)
-}
-
-// leaveSemiSync makes this replica stop acknowledging commits until rejoin is called, if resilver manages semi-sync.
-// Unlike s.role.LeaveSemiSync, it can be passed to components that are built before s.role.
-func (s *Sidecar) leaveSemiSync(ctx context.Context) (rejoin func(), err error) {
-	return s.role.LeaveSemiSync(ctx)
 }
 
 // newReadOnlyEnforcer returns the component that sets the local server read-only if it is writable while another node

@@ -154,6 +154,7 @@ type Sidecar struct {
 
 	// The replication role.
 	role            *role.Reconciler
+	roleStanding    *role.Standing
 	confirmer       *role.Confirmer
 	dispatcher      *role.Dispatcher
 	roleHook        *role.Hook

@@ -78,7 +78,6 @@ func (n *fakeNode) restartSidecar() {
 		LastObservation: func() state.Observation { return n.Observe(context.Background()) },
 		TriggerProbe:    func() {},
 		Standing:        func(*state.Observation) Standing { return Standing{} },
-		LeaveSemiSync:   func(context.Context) (func(), error) { return func() {}, nil },
 	})
 }
 

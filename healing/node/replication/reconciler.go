@@ -94,8 +94,6 @@ type Options struct {
 	Standing        func(*state.Observation) Standing
 
 	Rejoiner Rejoiner
-	// LeaveSemiSync is called before a remedy discards the relay log.
-	LeaveSemiSync model.LeaveSemiSync
 
 	Failpoint func(point string)
 	Logger    *slog.Logger

@@ -11,7 +11,12 @@ import (
 	"resilver/watchdog/state"
 )
 
-// This file has the remedies that the watchdog asks for. It implements [model.Remediator].
+// Remediator carries out the remedies that the watchdog asks for. It implements [model.Remediator].
+type Remediator struct {
+	*Reconciler
+	// LeaveSemiSync is called before a remedy discards the relay log.
+	LeaveSemiSync model.LeaveSemiSync
+}
 
 // remedyTimeout bounds a remedy, including the checks before it.
 const remedyTimeout = time.Minute
@@ -34,7 +39,7 @@ func (r *Reconciler) ReplicateFrom(ctx context.Context, primary string) error {
 // state as diagnosed earlier, and its Escalation selects the remedy. ApplyRemedy first confirms that the server still
 // has the same fault, and that it can log in to its source. If the remedy discards the relay logs, it also confirms
 // that this loses no transaction. source names the node that the server replicates from.
-func (r *Reconciler) ApplyRemedy(ctx context.Context, assessed state.State, source string) error {
+func (r Remediator) ApplyRemedy(ctx context.Context, assessed state.State, source string) error {
 	ctx, cancel := context.WithTimeout(ctx, remedyTimeout)
 	defer cancel()
 
@@ -64,7 +69,7 @@ func (r *Reconciler) ApplyRemedy(ctx context.Context, assessed state.State, sour
 		if err := checkSafe(ctx); err != nil {
 			return err
 		}
-		rejoin, err := r.opts.LeaveSemiSync(ctx)
+		rejoin, err := r.LeaveSemiSync(ctx)
 		if err != nil {
 			return fmt.Errorf("%w: %w", model.ErrCausePersists, err)
 		}

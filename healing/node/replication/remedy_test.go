@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"errors"
 	"net"
 	"testing"
@@ -63,7 +64,8 @@ func TestRemedyIsAppliedOnlyIfSafe(t *testing.T) {
 		if c.change != nil {
 			c.change(s, &s.primary)
 		}
-		err := s.sidecar.ApplyRemedy(t.Context(), state.State{Escalation: state.Escalation{Remedy: c.remedy, Attempts: state.Attempts{Restart: c.attempts}}}.With(state.Condition{ID: c.reason}), "db1")
+		remediator := Remediator{s.sidecar, func(context.Context) (func(), error) { return func() {}, nil }}
+		err := remediator.ApplyRemedy(t.Context(), state.State{Escalation: state.Escalation{Remedy: c.remedy, Attempts: state.Attempts{Restart: c.attempts}}}.With(state.Condition{ID: c.reason}), "db1")
 		if s.actions != c.wantActions || errors.Is(err, model.ErrCausePersists) != c.causePersists || (err == nil) != (c.wantActions != "") {
 			t.Errorf("%s: did %q, %v", c.name, s.actions, err)
 		}

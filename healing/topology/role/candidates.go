@@ -23,7 +23,7 @@ func (r *Reconciler) candidacy(ctx context.Context) model.Candidacy {
 	return model.Candidacy{
 		Priority: r.opts.Priority,
 		Lock:     lock,
-		Diverged: r.savedSnapshot.Load().Diverged,
+		Diverged: r.opts.Standing.Saved.Get().Diverged,
 		Stopping: r.plannedStop.pending(),
 	}
 }

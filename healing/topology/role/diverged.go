@@ -41,7 +41,7 @@ func (r *Reconciler) noteDivergence(ctx context.Context, obs *state.Observation)
 // its source has refused for being ahead, and returns the zero value for any other server. It does not ask the primary,
 // so it also works if the primary failed before this sidecar saw the refusal.
 func (r *Reconciler) skippedPosition(ctx context.Context, obs *state.Observation) (skipped model.SkippedPosition) {
-	if obs.Flavor != "mariadb" || r.savedSnapshot.Load().Diverged || !state.FromObservation(*obs).Has(state.AheadOfSource) {
+	if obs.Flavor != "mariadb" || r.opts.Standing.Saved.Get().Diverged || !state.FromObservation(*obs).Has(state.AheadOfSource) {
 		return skipped
 	}
 

@@ -7,6 +7,7 @@ import (
 
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/statedir"
 )
 
 // shortLogServer has a binary log that ends before its position.
@@ -49,7 +50,8 @@ func TestShortBinlogIsNotAlwaysASkippedPosition(t *testing.T) {
 			c.change(&obs)
 		}
 		reconciler := New(Options{
-			Server: shortLogServer{err: c.err},
+			Standing: &Standing{Saved: statedir.Open[PersistentState](&statedir.Dir{Path: t.TempDir()}, statedir.RoleFile)},
+			Server:   shortLogServer{err: c.err},
 			CrashUnverified: func(context.Context, state.Observation) (state.Condition, error) {
 				return state.Condition{ID: c.crash}, nil
 			},

@@ -94,7 +94,7 @@ func (r *Reconciler) overdueImpairment() state.Condition {
 	if record.CurrentLease() == nil || record.Node != r.opts.Node || record.ChangeInProgress() {
 		return state.Condition{}
 	}
-	if r.savedSnapshot.Load().ManualReadOnly {
+	if r.opts.Standing.Saved.Get().ManualReadOnly {
 		return state.Condition{}
 	}
 

@@ -88,6 +88,7 @@ type Options struct {
 	Priority       int // node.priority
 	Server         Server
 	ServiceManager ServiceManager
+	Standing       *Standing
 	Replication    *replication.Reconciler
 	Consensus      Consensus
 	Peers          Peers
@@ -146,10 +147,6 @@ type Options struct {
 	// OnConfirmed tells the [Confirmer] that the record is confirmed for this run of mysqld.
 	OnConfirmed func(state.Run)
 
-	// InitialState is what the previous sidecar process saved.
-	InitialState PersistentState
-	// SaveState is called with every change of that state.
-	SaveState func(PersistentState)
 	// Failpoint lets tests inject a fault at a named step.
 	Failpoint func(point string)
 	Logger    *slog.Logger

@@ -24,7 +24,7 @@ type Reconciler struct {
 
 	// actionLock is a semaphore, held while changing the local server. It guards the fields of this group.
 	actionLock      chan struct{}
-	saved           PersistentState
+	saved           PersistentState   // readers without actionLock use Standing.Saved
 	lastActionAt    time.Time         // observations from before this time are out of date
 	lastWritableObs state.Observation // the last observation in which the server was writable
 	restartTimer    restartTimer
@@ -32,15 +32,12 @@ type Reconciler struct {
 	pluginError     error // of the last attempt to load the semi-sync plugins
 	pluginsFailedAt time.Time
 
-	savedSnapshot atomic.Pointer[PersistentState] // copy of saved, for readers without actionLock
-	busy          atomic.Bool
-	demotion      atomic.Int32
-	healers       atomic.Int32 // callers of LeaveSemiSync that have not rejoined
-	history       primaryHistory
-	applier       applierWatch
-	backlogs      backlogWatch
-	plannedStop   plannedStop
-	logins        atomic.Pointer[map[string]model.LoginOutcome] // from SetLogins; never nil
+	busy        atomic.Bool
+	history     primaryHistory
+	applier     applierWatch
+	backlogs    backlogWatch
+	plannedStop plannedStop
+	logins      atomic.Pointer[map[string]model.LoginOutcome] // from SetLogins; never nil
 
 	// Conditions reports those of the following that are not nil.
 	waitingFor        atomic.Pointer[state.Condition] // why the current task is not done
@@ -60,12 +57,11 @@ func New(opts Options) *Reconciler {
 	}
 	r := &Reconciler{
 		opts:         opts,
-		saved:        opts.InitialState,
+		saved:        opts.Standing.Saved.Get(),
 		observations: make(chan state.Observation, 1),
 		actionLock:   make(chan struct{}, 1),
 	}
 	r.semiSync = r.newSemiSyncController()
-	r.savedSnapshot.Store(&opts.InitialState)
 	r.SetLogins(nil)
 	return r
 }
@@ -78,7 +74,7 @@ func (r *Reconciler) SetLogins(logins map[string]model.LoginOutcome) { r.logins.
 // WritableRestoredFor returns the mysqld that this sidecar made writable after a restart. It is zero
 // if there is none, or if the server was set read-only since.
 func (r *Reconciler) WritableRestoredFor() state.Run {
-	saved := r.savedSnapshot.Load()
+	saved := r.opts.Standing.Saved.Get()
 	return state.Run{RunID: saved.WritableRestoredRun, ServerStart: saved.WritableRestoredFor}
 }
 

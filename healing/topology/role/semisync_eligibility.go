@@ -120,7 +120,7 @@ func (r *Reconciler) probesWaitForDisk() bool {
 // and the primary record does not require this replica to acknowledge, the function also disables semi-sync for the
 // replica's later connections. It first updates the local copy of that record if its version is older than epoch.
 func (r *Reconciler) statusWithoutProbe(ctx context.Context, epoch uint64) (model.SemiSyncStatus, error) {
-	status := model.SemiSyncStatus{IneligibleReason: hasFullDisk, Healing: r.rebuildingOrRepairing(), Discarding: r.healers.Load() > 0}
+	status := model.SemiSyncStatus{IneligibleReason: hasFullDisk, Healing: r.rebuildingOrRepairing(), Discarding: r.opts.Standing.leftSemiSync()}
 	err := r.withActionLock(ctx, func(ctx context.Context) error {
 		if record := r.record(); record == nil || record.Epoch < epoch {
 			if err := r.confirmRecord(ctx); err != nil {

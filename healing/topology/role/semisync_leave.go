@@ -25,8 +25,8 @@ const (
 // once. A rebuild or repair must call it before stopping the I/O thread or discarding the relay log, and call rejoin
 // when it has finished. It fails with [model.ErrLastAcknowledger] if commits would block without this replica.
 func (r *Reconciler) LeaveSemiSync(ctx context.Context) (rejoin func(), err error) {
-	r.healers.Add(1)
-	rejoin = sync.OnceFunc(func() { r.healers.Add(-1) })
+	r.opts.Standing.healers.Add(1)
+	rejoin = sync.OnceFunc(func() { r.opts.Standing.healers.Add(-1) })
 
 	if r.record().ManagedSemiSync() == nil {
 		return rejoin, nil

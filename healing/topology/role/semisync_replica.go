@@ -23,7 +23,7 @@ const pluginBackoff = 10 * time.Second
 
 // rebuildingOrRepairing reports whether a rebuild or repair controls the server's replication.
 func (r *Reconciler) rebuildingOrRepairing() bool {
-	return r.healers.Load() > 0 || r.opts.OutOfService()
+	return r.opts.Standing.leftSemiSync() || r.opts.OutOfService()
 }
 
 // SemiSyncStatus makes the semi-sync changes on this node that req asks for, and then returns the node's semi-sync
@@ -163,7 +163,7 @@ func (r *Reconciler) describeReplicaSide(
 ) model.SemiSyncStatus {
 	record = cmp.Or(record, &state.PrimaryRecord{})
 	obs := &self.Observation
-	status := model.SemiSyncStatus{Epoch: record.Epoch, Discarding: r.healers.Load() > 0}
+	status := model.SemiSyncStatus{Epoch: record.Epoch, Discarding: r.opts.Standing.leftSemiSync()}
 	status.Healing = status.Discarding || r.opts.OutOfService()
 
 	if !obs.Reachable {

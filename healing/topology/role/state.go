@@ -59,8 +59,7 @@ func StateFromLastSeen(last state.Observation, role state.Role) PersistentState 
 func (r *Reconciler) save(saved PersistentState) {
 	if saved != r.saved {
 		r.saved = saved
-		r.savedSnapshot.Store(&saved)
-		r.opts.SaveState(saved)
+		r.opts.Standing.Saved.Set(saved)
 	}
 }
 
@@ -115,17 +114,19 @@ func (r *Reconciler) manuallyReadOnly(obs *state.Observation) bool {
 
 // OpenState opens role.json, in which this package saves its state. Earlier releases did not write that file. If it
 // is missing, the state is derived from the last saved probe of mysqld. It is then saved at once, because the next
-// probe overwrites the saved one. What earlier releases kept there about replication is handed over.
-func OpenState(
-	files *statedir.Dir, last state.Observation, lastRole state.Role, threads *replication.Reconciler,
-) *statedir.File[PersistentState] {
+// probe overwrites the saved one.
+func OpenState(files *statedir.Dir, last state.Observation, lastRole state.Role) *statedir.File[PersistentState] {
 	file := statedir.Open[PersistentState](files, statedir.RoleFile)
 	if !file.Exists() {
 		file.Set(StateFromLastSeen(last, lastRole))
 	}
+	return file
+}
+
+// HandOverLegacyState moves what earlier releases kept in role.json about replication to that package.
+func HandOverLegacyState(file *statedir.File[PersistentState], threads *replication.Reconciler) {
 	if legacy := file.Get().LegacyState; legacy != (replication.LegacyState{}) {
 		threads.Import(legacy)
 		file.Update(func(saved *PersistentState) { saved.LegacyState = replication.LegacyState{} })
 	}
-	return file
 }

@@ -163,8 +163,8 @@ func (r *Reconciler) runSwitchover(
 
 	clearBusy := r.markBusy() // from here on the health check fails
 	defer clearBusy()
-	r.demotion.Store(int32(demoting))
-	defer r.demotion.Store(int32(notDemoting))
+	r.opts.Standing.demotion.Store(int32(demoting))
+	defer r.opts.Standing.demotion.Store(int32(notDemoting))
 	r.awaitMarkedDown(ctx, facts.drainTimeout)
 	downtimeStart := time.Now()
 	demoted, err := r.demote(ctx, forcedStepDown)
@@ -320,7 +320,7 @@ func (r *Reconciler) finishSwitchover(
 		if record.Stage() == "" || record.Node == r.opts.Node { // an operator has chosen another primary
 			return 0, model.ErrStateChanged
 		}
-		r.demotion.Store(int32(handedOver))
+		r.opts.Standing.demotion.Store(int32(handedOver))
 		return 0, r.opts.Replication.Sync(ctx)
 	})
 

@@ -28,7 +28,6 @@ func Options(server replication.Server, stateDir string) replication.Options {
 		LastObservation: func() state.Observation { return server.Observe(context.Background()) },
 		TriggerProbe:    func() {},
 		Standing:        func(*state.Observation) replication.Standing { return replication.Standing{} },
-		LeaveSemiSync:   func(context.Context) (func(), error) { return func() {}, nil },
 		Logger:          slog.New(slog.DiscardHandler),
 	}
 }
