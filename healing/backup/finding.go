@@ -64,7 +64,7 @@ func (b *Backup) driftFindings(evidence model.BackupEvidence) (findings []findin
 	}
 
 	for _, d := range evidence.Drifts[b.Donor] {
-		if !d.Overlaps(began, b.Taken.Time) {
+		if !d.Overlaps(b.DonorClock.Convert(began), b.DonorClock.Convert(b.Taken.Time)) {
 			continue
 		}
 		detail := ""

@@ -43,6 +43,8 @@ type Manifest struct {
 	Taken         state.Stamp `json:"taken"` // when the clone had passed its test-start
 	Bytes         int64       `json:"bytes"` // of the files, uncompressed
 	FileCount     int         `json:"file_count"`
+	// DonorClock converts Taken, and the time in ID, to the donor's clock.
+	DonorClock state.ClockOffset `json:"donor_clock_offset,omitempty"`
 	// FilesSHA256 is the checksum of Files, in the format that sha256sum -c reads. An archive has one checksum for
 	// everything instead, and none for each file.
 	FilesSHA256 string               `json:"files_sha256,omitempty"`

@@ -83,6 +83,20 @@ func TestRestorePrefersABackupWithoutDrift(t *testing.T) {
 	})
 }
 
+func TestDriftIsMatchedByTheDonorsClock(t *testing.T) {
+	for _, offset := range []state.ClockOffset{-3600, 0, 3600} {
+		drift := model.Drift{Since: state.StampOf(offset.Convert(at(20))), Until: state.StampOf(offset.Convert(at(70)))}
+		evidence := model.BackupEvidence{Drifts: map[string][]model.Drift{"db3": {drift}}}
+
+		for second, want := range map[float64]bool{10: false, 50: true, 80: false} {
+			b := &Backup{Manifest: Manifest{Donor: "db3", Taken: state.StampOf(at(second)), DonorClock: offset}}
+			if got := b.faults(evidence).Has(model.FaultDrift); got != want {
+				t.Errorf("taken at second %v, from a donor %d s ahead: drift is %t", second, offset, got)
+			}
+		}
+	}
+}
+
 func TestFindingsOfAnEncryptedBackupNameNoTable(t *testing.T) {
 	identity, err := age.GenerateHybridIdentity()
 	must(t, err)

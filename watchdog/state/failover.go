@@ -86,6 +86,10 @@ type Failover struct {
 	ManagedSemiSync bool `json:"managed_semi_sync,omitempty" api:"-"`
 	// WritableAt is when the new primary became writable, and zero until then.
 	WritableAt Stamp `json:"opened"`
+	// LastAliveOffset and WritableOffset convert LastAliveAt and WritableAt to the old primary's clock, which has dated its
+	// commits.
+	LastAliveOffset ClockOffset `json:"died_offset,omitempty" api:"-"`
+	WritableOffset  ClockOffset `json:"opened_offset,omitempty" api:"-"`
 	// PromotedGTIDs is the GTID set of the new primary when it was promoted; empty from older releases.
 	PromotedGTIDs string `json:"promoted_at,omitempty" api:"-"`
 	// Missing starts as a count of [Failover.MissingGTIDs], and is replaced when the former primary returns.
@@ -102,10 +106,25 @@ func (p *PrimaryRecord) LastFailover() *Failover {
 	return p.RoleChange.Failover
 }
 
+// LastAliveByOldClock returns LastAliveAt by the old primary's clock.
+func (f *Failover) LastAliveByOldClock() time.Time {
+	return f.LastAliveOffset.Convert(f.LastAliveAt.Time)
+}
+
+// WritableByOldClock returns WritableAt by the old primary's clock.
+func (f *Failover) WritableByOldClock() time.Time { return f.WritableOffset.Convert(f.WritableAt.Time) }
+
+// SetWritable records when the new primary became writable, by the clock of the node whose view this is.
+func (f *Failover) SetWritable(at time.Time, view View, oldPrimary string) {
+	f.WritableAt = StampOf(at)
+	f.WritableOffset, _ = view.ClockOffset(oldPrimary, view.Self)
+}
+
 // WriteDowntime returns the write downtime, from the old primary's stall or last sign of life until the new one became
 // writable.
 func (f *Failover) WriteDowntime() time.Duration {
-	return max(0, f.WritableAt.Sub(cmp.Or(f.StalledAt, f.LastAliveAt).Time))
+	began := f.LastAliveOffset.Convert(cmp.Or(f.StalledAt, f.LastAliveAt).Time)
+	return max(0, f.WritableByOldClock().Sub(began))
 }
 
 // CauseMessage describes how the old primary failed.

@@ -52,10 +52,10 @@ func (e TailEvidence) Refutes(f *Failover, missing Missing) bool {
 // waiting commit, shut the server down, turned semi-sync off, or made the server writable after it was fenced. The
 // other nodes do not see any of that.
 func (e TailEvidence) mayHaveSkippedSemiSync(f *Failover) bool {
-	// LastAliveAt is by another host's clock. The last renewal of the lease is by this one's.
+	// Another host has dated the last sign of life. This one has dated the last renewal of the lease itself.
 	renewedAt := e.LeaseEnd.Add(-(&PrimaryLease{FailoverAfter: e.FailoverAfter}).TTL())
 	sinceRenewal := !e.LeaseEnd.IsZero() && e.UnprotectedAt.After(renewedAt)
-	return e.SkippedAcks || sinceRenewal || e.UnprotectedAt.After(f.LastAliveAt.Time)
+	return e.SkippedAcks || sinceRenewal || e.UnprotectedAt.After(f.LastAliveByOldClock())
 }
 
 // NeverAcknowledged reports whether no client received an OK for the errant transactions in span, because they were
@@ -102,13 +102,13 @@ func (e TailEvidence) mayHaveBeenAnswered(change RoleChange, span WriteSpan, sem
 }
 
 // semiSyncEnd returns the latest time at which the primary that failed in this failover may have begun a commit with
-// semi-sync on. By default that is when its lease expired, or when the new primary became writable if that was earlier.
-// On the failed primary's own node, the times of its fencing and of its restart are known too, and refine the result.
+// semi-sync on, by its own clock. By default that is when its lease expired, or when the new primary became writable if
+// that was earlier. On the failed primary's own node, the times of its fencing and of its restart refine the result.
 func (e TailEvidence) semiSyncEnd(change RoleChange) time.Time {
-	failed := change.Failover.LastAliveAt.Time
+	failed := change.Failover.LastAliveByOldClock()
 	end := failed.Add((&PrimaryLease{FailoverAfter: e.FailoverAfter}).TTL())
-	if replaced := change.Failover.WritableAt; !replaced.IsZero() && replaced.Before(end) {
-		end = replaced.Time
+	if replaced := change.Failover.WritableByOldClock(); !replaced.IsZero() && replaced.Before(end) {
+		end = replaced
 	}
 	if e.Self.ServerUUID != change.FromServer {
 		return end

@@ -52,6 +52,16 @@ func TestNeverAcknowledged(t *testing.T) {
 		if got := evidence.NeverAcknowledged(span); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
+
+		for _, offset := range []ClockOffset{-3600, 3600} {
+			for _, change := range evidence.Failovers {
+				f := change.Failover
+				f.LastAliveAt, f.LastAliveOffset = StampOf((-offset).Convert(f.LastAliveByOldClock())), offset
+			}
+			if got := evidence.NeverAcknowledged(span); got != c.want {
+				t.Errorf("%s, with a clock that is %d s ahead: %t", name, offset, got)
+			}
+		}
 	}
 }
 

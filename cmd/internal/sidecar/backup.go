@@ -60,6 +60,8 @@ func (s *Sidecar) newBackupScheduler(starter watchdog.Starter) *watchdog.BackupS
 // describeServers adds to a backup's manifest what a restore needs to know about this node's server and the primary.
 // It adds what it can, even if it returns an error.
 func (s *Sidecar) describeServers(ctx context.Context, m *backup.Manifest) error {
+	m.DonorClock, _ = s.gossip.View().ClockOffset(m.Donor, m.Node)
+
 	var optionsErr, pluginsErr error
 	m.StartupOptions, optionsErr = s.server.StartupOptions(ctx)
 	m.Plugins, pluginsErr = s.server.LoadedPlugins(ctx)

@@ -118,7 +118,7 @@ func (d *Detector) findDiscarded(ctx context.Context, accepted *model.Acceptance
 // this node since the command, it leaves loss.Resolution empty, and says why in loss.Description.
 func (d *Detector) markDiscardable(ctx context.Context, loss *model.HistoryLoss, accepted *model.Acceptance, local mysqld.LastSeen) error {
 	own := state.WrittenOn(local.Observation.Executed, local.Observation.ServerUUID)
-	written, err := d.writtenSince(ctx, own, accepted.Position, local)
+	written, err := d.writtenSince(ctx, own, accepted, local)
 	if err != nil {
 		return err
 	}

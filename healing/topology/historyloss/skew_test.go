@@ -1,10 +1,13 @@
 package historyloss
 
 import (
+	"context"
 	"testing"
 	"time"
 
+	"resilver/healing/node/mysqld"
 	"resilver/watchdog/model"
+	"resilver/watchdog/model/modeltest"
 	"resilver/watchdog/state"
 )
 
@@ -47,6 +50,69 @@ func TestReportedLossIsOrderedByItsAge(t *testing.T) {
 		node := state.NodeView{Report: state.Report{Time: at(skew)}}
 		if !foundAfter(accepted, view, node, at(skew-time.Second)) || foundAfter(accepted, view, node, at(skew-2*time.Minute)) {
 			t.Errorf("a clock that is off by %s changes the order", skew)
+		}
+	}
+}
+
+// setClock makes a node's reports show a clock that is ahead of the others' by skew.
+func (s *fixture) setClock(node string, skew time.Duration) {
+	for name, n := range s.view.Nodes {
+		n.Time = state.StampOf(time.Now())
+		if name == node {
+			n.Time = state.StampOf(time.Now().Add(skew))
+		}
+		s.view.Nodes[name] = n
+	}
+}
+
+// db2 was down when db1 was accepted a minute ago. It has u1:2 from long before, and one more transaction.
+func TestUncomparedNodeIsJudgedAlikeWithAWrongClock(t *testing.T) {
+	for name, c := range map[string]struct {
+		author, executed string
+		age              time.Duration
+		want             state.ID
+	}{
+		"written on it before": {"db2", "u1:1-2,u2:1", 10 * time.Minute, state.DiscardedHistory},
+		"written on it since":  {"db2", "u1:1-2,u2:1", time.Second, state.HistoryLost},
+		"received before":      {"db3", "u1:1,u3:1", 10 * time.Minute, state.DiscardedHistory},
+		"received since":       {"db3", "u1:1,u3:1", time.Second, ""},
+	} {
+		for _, skew := range []time.Duration{0, -time.Hour, time.Hour} {
+			s := newRestoredFixture(t, time.Time{})
+			s.accept(model.Divergence{Node: "db2", UnknownReason: "down"})
+			s.server.executed = modeltest.GTIDs(c.executed)
+			s.Detector.state.LocalExecuted = ""
+			s.setClock(c.author, skew)
+			s.committedAt = func(_ context.Context, _ mysqld.LastSeen, gtid string) (int64, error) {
+				if gtid == modeltest.GTIDs("u1:2") {
+					return time.Now().Add(-time.Hour).UnixMicro(), nil
+				}
+				return time.Now().Add(skew - c.age).UnixMicro(), nil
+			}
+
+			var got state.ID
+			if condition := s.checkNow(t); condition != nil {
+				got = condition.ID
+			}
+			if got != c.want {
+				t.Errorf("%s, with a clock that is off by %s: got %q, want %q", name, skew, got, c.want)
+			}
+		}
+	}
+}
+
+func TestTransactionOfAServerThatIsGoneIsOrderedByTheRoleChanges(t *testing.T) {
+	for primary, want := range map[string]state.ID{"u1": state.DiscardedHistory, "u3": state.HistoryLost} {
+		for _, skew := range []time.Duration{-time.Hour, time.Hour} {
+			s := newRestoredFixture(t, time.Now().Add(skew))
+			s.accept(model.Divergence{Node: "db2", UnknownReason: "down"})
+			s.server.executed = modeltest.GTIDs("u1:1,u9:1")
+			s.Detector.state.LocalExecuted = ""
+			s.consensus.Primary.ServerUUID = modeltest.UUID(primary)
+
+			if got := s.checkNow(t); got == nil || got.ID != want {
+				t.Errorf("the primary is %s, and the clock is off by %s: got %+v, want %q", primary, skew, got, want)
+			}
 		}
 	}
 }

@@ -102,7 +102,8 @@ func (d *Detector) judgeTransaction(ctx context.Context, ours model.TransactionO
 	wroteIt := func(server string) bool { return state.AllWrittenBy(ours.GTID, server) }
 	byPrimary := wroteIt(position.ServerUUID) || slices.ContainsFunc(d.opts.Leases.State().FormerPrimaries, wroteIt)
 
-	later := ours.At > position.At.UnixMicro() || !dated && d.clonedSince(decision.At)
+	when := d.timingOf(ours, position)
+	later := when == afterDecision || !dated && d.clonedSince(decision.At)
 	if later || wroteIt(local.ServerUUID) && (!byPrimary || !dated || d.leftByFailover(ours, local.ServerUUID)) {
 		return shared, nil
 	}
@@ -110,8 +111,10 @@ func (d *Detector) judgeTransaction(ctx context.Context, ours model.TransactionO
 	// Ask the primary before relying on the commit time. For a long or replayed statement, that time is too early.
 	found, primary, err := d.compareWithPrimary(ctx, ours)
 	switch {
-	case dated && found == inconclusive && byPrimary && clearlyBefore(ours.At, position.StartedAt):
+	case found == inconclusive && byPrimary && when == beforeStart:
 		return diverged, nil
+	case found == diverged && dated && when == unordered: // a later primary may have written it
+		return inconclusive, nil
 	case dated || err != nil:
 		return found, err
 	case found == diverged && position.StillRuns(&primary): // after a restart, the primary may have lost it later
@@ -120,12 +123,67 @@ func (d *Detector) judgeTransaction(ctx context.Context, ours model.TransactionO
 	return inconclusive, d.requireApplied(ours.GTID, local)
 }
 
+// timing places a transaction in the life of the mysqld that an operator has declared the source of truth.
+type timing int
+
+const (
+	unordered timing = iota
+	beforeStart
+	beforeDecision // or about then
+	afterDecision
+)
+
+// timingOf returns when a transaction was committed. Its commit time is by the clock of the server that wrote it.
+func (d *Detector) timingOf(transaction model.TransactionOrigin, position model.AcceptedPosition) timing {
+	if transaction.At == 0 {
+		return unordered
+	}
+
+	offset, known := d.offsetFrom(position, transaction.GTID)
+	cluster := d.opts.Leases.State()
+	stillPrimary := cluster.Primary != nil && cluster.Accepted.AppliesTo(cluster.Primary) && cluster.Primary.ServerUUID == position.ServerUUID
+	switch {
+	case !known && stillPrimary: // no other server has been the primary since, so its writes are older
+		return beforeStart
+	case !known:
+		return unordered
+	case transaction.At > offset.Convert(position.At.Time).UnixMicro():
+		return afterDecision
+	case clearlyBefore(transaction.At, offset.Convert(position.StartedAt.Time)):
+		return beforeStart
+	}
+	return beforeDecision
+}
+
+// offsetFrom returns how far the clock of the server that wrote gtid is ahead of the clock that has dated position.
+func (d *Detector) offsetFrom(position model.AcceptedPosition, gtid string) (offset state.ClockOffset, known bool) {
+	if state.AllWrittenBy(gtid, position.ServerUUID) {
+		return 0, true
+	}
+
+	view := d.opts.Cluster.View()
+	var author, accepted string
+	for name, node := range view.Nodes {
+		switch {
+		case node.ServerUUID == "":
+		case node.ServerUUID == position.ServerUUID:
+			accepted = name
+		case state.AllWrittenBy(gtid, node.ServerUUID):
+			author = name
+		}
+	}
+	if author == "" || accepted == "" {
+		return 0, false
+	}
+	return view.ClockOffset(author, accepted)
+}
+
 // leftByFailover reports whether a failover away from the given former primary left a transaction behind on that
 // server. That is so if the transaction is older than the failover, and the promoted replica lacked it.
 func (d *Detector) leftByFailover(transaction model.TransactionOrigin, formerPrimaryUUID string) bool {
 	return slices.ContainsFunc(d.opts.Leases.State().Failovers, func(change state.RoleChange) bool {
 		failover := change.Failover
-		return change.FromServer == formerPrimaryUUID && transaction.At < failover.WritableAt.UnixMicro() &&
+		return change.FromServer == formerPrimaryUUID && transaction.At < failover.WritableByOldClock().UnixMicro() &&
 			state.CountBeyond(transaction.GTID, failover.PromotedGTIDs) > 0
 	})
 }
@@ -150,9 +208,10 @@ func (d *Detector) clonedSince(t state.Stamp) bool {
 }
 
 // writtenSince reports whether someone may have written directly on this node after the operator ran `resilver accept`.
-// The parameter own holds the GTIDs that were written on this node, and position is what that command recorded. A
-// transaction with an unknown commit time counts as written afterwards.
-func (d *Detector) writtenSince(ctx context.Context, own string, position model.AcceptedPosition, local mysqld.LastSeen) (bool, error) {
+// The parameter own holds the GTIDs that were written on this node. A transaction counts as written afterwards if its
+// commit time is unknown, or cannot be converted because the accepted node is gone.
+func (d *Detector) writtenSince(ctx context.Context, own string, accepted *model.Acceptance, local mysqld.LastSeen) (bool, error) {
+	position := accepted.Position
 	if own == "" || position.At.IsZero() { // an older release records no position
 		return false, nil
 	}
@@ -164,9 +223,15 @@ func (d *Detector) writtenSince(ctx context.Context, own string, position model.
 		return false, err
 	}
 
+	view := d.opts.Cluster.View()
+	offset, known := view.ClockOffset(d.opts.Node, accepted.Node)
+	if beyond != "" && !known && view.Primary != nil && view.Primary.Node == accepted.Node {
+		return false, fmt.Errorf("no report of %s has arrived yet", accepted.Node)
+	}
+
 	for interval := range gtidset.Intervals(beyond) {
 		at, err := d.committedAt(ctx, local, interval.GTID(interval.Last))
-		if err != nil || !clearlyBefore(at, position.At) {
+		if err != nil || !known || !clearlyBefore(at, offset.Convert(position.At.Time)) {
 			return true, err
 		}
 	}
@@ -175,6 +240,6 @@ func (d *Detector) writtenSince(ctx context.Context, own string, position model.
 
 // clearlyBefore reports whether a commit time, in Unix microseconds, is known (not 0) and more than a second before t.
 // The margin is needed because MariaDB rounds commit times down to a second.
-func clearlyBefore(committedAt int64, t state.Stamp) bool {
-	return committedAt != 0 && time.UnixMicro(committedAt).Add(time.Second).Before(t.Time)
+func clearlyBefore(committedAt int64, t time.Time) bool {
+	return committedAt != 0 && time.UnixMicro(committedAt).Add(time.Second).Before(t)
 }

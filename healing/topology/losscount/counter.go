@@ -134,7 +134,7 @@ func uncountedFailover(cluster model.ConsensusState, node string, demoted *demot
 
 	latest := cluster.Primary.RoleChange
 	demotedAgain := latest != nil && latest.From == node && latest.StartEpoch != failover.StartEpoch
-	datedLater := demoted.At.After(failedAt) // by two hosts' clocks; the epoch shows it if this one is behind
+	datedLater := demoted.At.After(failover.Failover.LastAliveByOldClock()) // the epoch shows it if this clock was set back
 	rebuilt := slices.ContainsFunc(cluster.History, func(r model.Record) bool {
 		return r.Node == node && r.Kind().ReplacesData() && !r.NotAttempted &&
 			r.Started.After(failedAt) && (!datedLater || r.Started.Before(demoted.At))

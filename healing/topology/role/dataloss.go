@@ -243,6 +243,7 @@ func (p *failoverPlan) summary() *state.Failover {
 		LastAliveAt:  state.StampOf(time.Now().Add(-p.sinceSeenAlive())),
 		MissingGTIDs: state.OneLine(p.missingGTIDs),
 	}
+	failover.LastAliveOffset, _ = p.view.ClockOffset(p.record.Node, p.view.Self)
 	failover.Exceptions = p.record.Exceptions()
 	failover.ManagedSemiSync = p.record.SemiSync != nil
 	failover.Missing.Transactions = p.missingCount
@@ -259,7 +260,7 @@ func (p *failoverPlan) summary() *state.Failover {
 	case recorded != nil && p.record.Stage() == state.StageLeaseExpiring:
 		// Keep the original cause: fencing may have killed the server since.
 		failover.Cause = recorded.Cause
-		failover.LastAliveAt = recorded.LastAliveAt
+		failover.LastAliveAt, failover.LastAliveOffset = recorded.LastAliveAt, recorded.LastAliveOffset
 		failover.StalledAt = recorded.StalledAt
 	case p.oldPrimary != nil && impairment.CausesFailover(): // it failed before it could step down
 		failover.Cause = impairment.ID

@@ -269,7 +269,7 @@ func (r *Reconciler) finishFailover(
 	}
 
 	result.Failover = new(*record.RoleChange.Failover)
-	result.Failover.WritableAt = state.StampOf(time.Now())
+	result.Failover.SetWritable(time.Now(), r.opts.View(), record.RoleChange.From)
 	result.WriteDowntimeSeconds = new(result.Failover.WriteDowntime().Seconds())
 	return result, nil
 }

@@ -67,7 +67,7 @@ func (r *Reconciler) promote(
 	change.Events = nil
 	if change.Failover != nil {
 		change.Failover = new(*change.Failover)
-		change.Failover.WritableAt = state.StampOf(cmp.Or(writableAt, time.Now()))
+		change.Failover.SetWritable(cmp.Or(writableAt, time.Now()), r.opts.View(), change.From)
 		change.Failover.PromotedGTIDs = record.RoleChange.Position
 	}
 	semiSync := record.SemiSync
