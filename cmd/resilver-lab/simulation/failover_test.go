@@ -206,6 +206,25 @@ func TestWrongClockDoesNotHideTheRestartOfAReplica(t *testing.T) {
 	}
 }
 
+// The commits that db1 left waiting are dated by its clock, and the failover by another.
+func TestFormerPrimaryWithAWrongClockRejoinsWithoutAnOperator(t *testing.T) {
+	setup := failoverSetup("", Managed)
+	setup.Config = append(setup.Config, "policy.errant: refuse")
+	for _, offset := range []time.Duration{-time.Hour, time.Hour} {
+		t.Run(offset.String(), func(t *testing.T) {
+			onBothEngines(t, setup, func(c *Cluster) {
+				db1 := c.Node("db1")
+				db1.SetClockOffset(offset)
+				c.Sleep(10 * time.Second)
+
+				db1.Isolate(25 * time.Second)
+				next := c.AwaitNewPrimary(db1, failoverAfter+5*time.Second)
+				c.expectPrimary(c.AwaitHealthy(), next)
+			})
+		})
+	}
+}
+
 func TestEarlierRestartOfAReplicaDoesNotBlockFailover(t *testing.T) {
 	onBothEngines(t, failoverSetup("", OptionFiles), func(c *Cluster) {
 		db1, db2, _ := c.firstThree()
