@@ -220,6 +220,7 @@ func successorHasPurgedItsLogs(r *incidentRun) {
 	r.pause(3 * time.Second) // several rounds of the primary's semi-sync controller
 	r.awaitVariable(r.db3, enabled, "0")
 
+	awaitStatusText(r.t, r.db3, "the primary is db2") // until a probe has shown that, db3 has no role
 	r.command(r.db3, "rebuild", "--from", "db2", "--follow")
 	r.awaitVariable(r.db3, enabled, "1")
 }
