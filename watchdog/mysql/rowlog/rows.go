@@ -2,6 +2,7 @@ package rowlog
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 )
 
@@ -55,6 +56,7 @@ func parseRowsEvent(e event, tables map[uint64]*Table) ([]Change, error) {
 
 	var changes []Change
 	for len(c.rest) > 0 && !c.overrun {
+		unread := len(c.rest)
 		first, err := t.parseImage(c, firstColumns)
 		if err != nil {
 			return nil, err
@@ -73,6 +75,10 @@ func parseRowsEvent(e event, tables map[uint64]*Table) ([]Change, error) {
 			changes = append(changes, Change{After: first})
 		default:
 			changes = append(changes, Change{Before: first})
+		}
+
+		if len(c.rest) == unread {
+			return nil, errors.New("a row event has data, but no columns")
 		}
 	}
 
