@@ -16,13 +16,7 @@ var (
 // describeDDL returns a description such as "DROP TABLE shop.orders" for each object of a statement. It returns nil unless
 // the statement changes definitions or privileges. schema is its default schema.
 func describeDDL(text, schema string) []string {
-	t := newTokens(text)
-	if t.accept("SET", "STATEMENT") {
-		for t.rest != "" && !t.accept("FOR") {
-			t.next()
-		}
-	}
-
+	t := statementTokens(text)
 	verb := strings.ToUpper(t.next())
 	switch verb {
 	case "CREATE", "ALTER", "DROP", "RENAME":
@@ -38,6 +32,17 @@ func describeDDL(text, schema string) []string {
 		}
 	}
 	return nil
+}
+
+// statementTokens returns the tokens of a statement, without MariaDB's prefix SET STATEMENT.
+func statementTokens(text string) *tokens {
+	t := newTokens(text)
+	if t.accept("SET", "STATEMENT") {
+		for t.rest != "" && !t.accept("FOR") {
+			t.next()
+		}
+	}
+	return t
 }
 
 // describeObjects reads what follows the verb of a statement.
@@ -100,12 +105,68 @@ func removingClauses(t *tokens) string {
 
 // qualifiedName consumes a name, and returns it with its schema, if it has one.
 func qualifiedName(t *tokens, schema string) string {
+	table := tableName(t, schema)
+	if table.Schema == "" {
+		return table.Table
+	}
+	return table.Schema + "." + table.Table
+}
+
+// tableName consumes a name, whose schema is the default one unless it has its own.
+func tableName(t *tokens, schema string) Table {
 	name := t.name()
 	if t.accept(".") {
-		schema, name = name, t.name()
+		return Table{name, t.name()}
 	}
-	if schema == "" {
-		return name
+	return Table{schema, name}
+}
+
+// redefinedTables returns the fields Redefines and DropsConstraint of a [Statement]. Indexes and triggers do not count,
+// and nor does a new table.
+func redefinedTables(text, schema string) (tables []Table, dropsConstraint bool) {
+	t := statementTokens(text)
+	nextTable := func() {
+		_ = t.accept("IF", "EXISTS")
+		tables = append(tables, tableName(t, schema))
 	}
-	return schema + "." + name
+	acceptsTable := func(words ...string) bool {
+		return t.accept(append(words, "TABLE")...) || t.accept(append(words, "TABLES")...)
+	}
+
+	switch {
+	case t.accept("DROP", "DATABASE"), t.accept("DROP", "SCHEMA"),
+		t.accept("CREATE", "OR", "REPLACE", "DATABASE"), t.accept("CREATE", "OR", "REPLACE", "SCHEMA"):
+		_ = t.accept("IF", "EXISTS")
+		return []Table{{Schema: t.name()}}, false
+
+	case acceptsTable("TRUNCATE"), t.accept("TRUNCATE"), acceptsTable("CREATE", "OR", "REPLACE"):
+		nextTable()
+
+	case acceptsTable("DROP"), acceptsTable("RENAME"):
+		for nextTable(); t.rest != ""; {
+			if t.accept(",") || t.accept("TO") {
+				nextTable()
+			} else {
+				t.next()
+			}
+		}
+
+	case t.accept("ALTER"):
+		for t.accept("ONLINE") || t.accept("IGNORE") {
+		}
+		if !t.accept("TABLE") {
+			return nil, false
+		}
+		for nextTable(); t.rest != ""; {
+			switch {
+			case t.accept("TABLE"): // a partition is exchanged with it, or converted
+				nextTable()
+			case t.accept("DROP", "FOREIGN"), t.accept("DROP", "CONSTRAINT"):
+				dropsConstraint = true
+			default:
+				t.next()
+			}
+		}
+	}
+	return tables, dropsConstraint
 }

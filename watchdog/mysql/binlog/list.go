@@ -8,8 +8,6 @@ import (
 	"io"
 	"strings"
 
-	"github.com/klauspost/compress/zstd"
-
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/mysql/rowlog"
 )
@@ -21,6 +19,8 @@ type Listed struct {
 	// Descriptions has texts such as "DELETE shop.orders" for changed rows, and "DROP TABLE shop.orders" for statements.
 	// It never contains values.
 	Descriptions []string
+	// Rows is the number of row changes. It is nil if none are logged, as for a statement, or if they cannot be decoded.
+	Rows *int64
 	// DDL means that the transaction changes definitions or privileges.
 	DDL bool
 }
@@ -33,11 +33,7 @@ func List(log io.Reader) ([]Listed, error) {
 	}
 
 	l := &lister{tables: map[string]string{}}
-	defer func() {
-		if l.decoder != nil {
-			l.decoder.Close()
-		}
-	}()
+	defer l.payloads.close()
 	err := forEachStreamed(events, func(header rowlog.Header, body *io.LimitedReader) error {
 		err := l.addEvent(header, body)
 		if header.Type != rowlog.FormatEvent {
@@ -78,25 +74,27 @@ func forEachStreamed(events io.Reader, visit func(header rowlog.Header, body *io
 // lister turns events into descriptions of transactions. Its effectCollector handles statements other than DDL.
 type lister struct {
 	effectCollector
-	listed  []Listed
-	current Listed
-	tables  map[string]string // the names, by table ID
-	head    bytes.Buffer
-	decoder *zstd.Decoder
+	listed    []Listed
+	current   Listed
+	tables    map[string]string // the names, by table ID
+	head      bytes.Buffer
+	payloads  payloadReader
+	rows      rowlog.Decoder
+	uncounted bool // the transaction has rows that cannot be decoded
 }
 
 const tableIDSize = 6
 
 func (l *lister) addEvent(header rowlog.Header, body *io.LimitedReader) error {
-	operation, limit := rowlog.RowOperation(header.Type), int64(maxBodyBytes)
 	if header.Type == rowlog.PayloadEvent {
-		l.addPayload(body)
+		if err := l.payloads.forEach(body, &l.checksum, l.addEvent); err != nil {
+			l.addDescription(rowlog.DescribeCompressed(rowlog.PayloadEvent))
+			l.uncounted = true
+		}
 		return nil
-	} else if operation != "" {
-		limit = tableIDSize
 	}
 	l.head.Reset()
-	if _, err := l.head.ReadFrom(io.LimitReader(body, limit)); err != nil {
+	if _, err := l.head.ReadFrom(io.LimitReader(body, maxBodyBytes)); err != nil {
 		return err
 	}
 	e := event{kind: header.Type, server: header.ServerID, body: l.head.Bytes()}
@@ -112,6 +110,7 @@ func (l *lister) addEvent(header rowlog.Header, body *io.LimitedReader) error {
 		return err
 	case rowlog.TableMapEvent:
 		l.tables[string(tableID)] = mappedTableName(e.body)
+		l.uncounted = l.rows.AddTableMap(e.body[:max(0, len(e.body)-l.checksum)]) != nil || l.uncounted
 	case rowlog.QueryEvent, rowlog.QueryCompressedEvent:
 		l.addQuery(e)
 	case rowlog.ExecuteLoadEvent:
@@ -119,8 +118,9 @@ func (l *lister) addEvent(header rowlog.Header, body *io.LimitedReader) error {
 	case rowlog.XAPrepareEvent:
 		l.effectCollector.addEvent(e)
 	}
-	if operation != "" {
+	if operation := rowlog.RowOperation(e.kind); operation != "" {
 		l.addDescription(operation + " " + l.tables[string(tableID)])
+		l.countRows(e, body.N == 0)
 	}
 	return nil
 }
@@ -131,9 +131,14 @@ func (l *lister) finish() {
 		if l.current.Descriptions = l.descriptions; len(l.descriptions) == 0 {
 			l.current.Descriptions = []string{"an empty transaction"}
 		}
+		if l.uncounted {
+			l.current.Rows = nil
+		}
 		l.listed = append(l.listed, l.current)
 	}
 	l.current, l.effectCollector = Listed{}, effectCollector{checksum: l.checksum}
+	l.uncounted = false
+	l.rows.Reset()
 	clear(l.tables)
 }
 
@@ -155,49 +160,18 @@ func (l *lister) addQuery(e event) {
 	}
 }
 
-// addPayload adds the events in MySQL's compressed transaction. They have no checksums.
-func (l *lister) addPayload(body *io.LimitedReader) {
-	checksum := l.checksum
-	l.checksum = 0
-	events, err := l.openPayload(io.LimitReader(body, body.N-int64(checksum)))
-	if err == nil {
-		err = forEachStreamed(events, func(header rowlog.Header, body *io.LimitedReader) error {
-			if header.Type == rowlog.PayloadEvent {
-				return errors.ErrUnsupported
-			}
-			return l.addEvent(header, body)
-		})
+// countRows adds the rows of a row event to the transaction's count. isWhole says that e has the event's whole body. A
+// server starts a new event after 8 KiB by default, so a larger one has one row.
+func (l *lister) countRows(e event, isWhole bool) {
+	if l.current.Rows == nil {
+		l.current.Rows = new(int64)
 	}
-	if err != nil {
-		l.addDescription(rowlog.DescribeCompressed(rowlog.PayloadEvent))
-	}
-	l.checksum = checksum
-}
-
-// openPayload returns the events in the body of a payload event. It begins with fields of a type, a length and a value.
-func (l *lister) openPayload(body io.Reader) (events io.Reader, err error) {
-	const endOfFields, compressionField, zstdCompression = 0, 2, 0
-	var field [256]byte
-	read := func(n byte) byte {
-		if err == nil {
-			_, err = io.ReadFull(body, field[:n])
-		}
-		return field[0]
+	if !isWhole {
+		*l.current.Rows++
+		return
 	}
 
-	compressed := false
-	for kind := read(1); err == nil && kind != endOfFields; kind = read(1) {
-		if value := read(read(1)); kind == compressionField {
-			compressed = value == zstdCompression
-		}
-	}
-	if err != nil || !compressed {
-		return body, err
-	}
-	if l.decoder == nil {
-		if l.decoder, err = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1)); err != nil {
-			return nil, err
-		}
-	}
-	return l.decoder, l.decoder.Reset(body)
+	rows, err := l.rows.Rows(e.kind, e.body[:max(0, len(e.body)-l.checksum)])
+	l.uncounted = l.uncounted || err != nil
+	*l.current.Rows += int64(len(rows.Changes))
 }

@@ -75,7 +75,7 @@ func integerText(raw []byte, unsigned bool) string {
 func timestampText(raw []byte, digits uint16) string {
 	seconds := int64(bigEndian(raw[:4]))
 	text := "0000-00-00 00:00:00"
-	if seconds != 0 {
+	if bigEndian(raw) != 0 { // MariaDB can store a fraction of the first second
 		text = time.Unix(seconds, 0).UTC().Format(time.DateTime)
 	}
 	return text + fractionalSecondsText(bigEndian(raw[4:]), digits)
