@@ -38,6 +38,6 @@
 //   - restorerows*.go: restoring the rows on which an applier has stopped
 //   - repair*.go, missingrows.go: repairing the rows that a comparison has found; sideeffects*.go: checking that a
 //     repair changes nothing else
-//   - undo.go: rolling back transactions (flashback)
+//   - undo.go: rolling back transactions (flashback); inspector.go: what `resilver backup undo` reads
 //   - grants*.go, install.go, passwords.go: resilver's accounts and privileges
 package mysql

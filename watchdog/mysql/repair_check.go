@@ -121,6 +121,7 @@ var (
 	indexLinePattern       = regexp.MustCompile("^ *[A-Z ]*KEY `")
 	functionalIndexPattern = regexp.MustCompile(`[(,]\(`) // a key part that is an expression
 	virtualColumnPattern   = regexp.MustCompile(`GENERATED ALWAYS AS \(.*\) VIRTUAL`)
+	storedColumnPattern    = regexp.MustCompile(`GENERATED ALWAYS AS \(.*\) STORED`)
 	unixTimePattern        = regexp.MustCompile(`(from_unixtime|unix_timestamp)\(`)
 )
 
@@ -132,12 +133,17 @@ func (ss *session) hasTimeZoneIndex(ctx context.Context, layout *tableLayout) (b
 	if err != nil {
 		return false, err
 	}
-	return definesTimeZoneIndex(r.text("Create Table")), r.err()
+	return dependsOnTimeZone(r.text("Create Table")).index, r.err()
 }
 
-// definesTimeZoneIndex reports whether a CREATE TABLE statement indexes a virtual column or an expression that depends on
-// the session's time zone.
-func definesTimeZoneIndex(createTable string) bool {
+// timeZoneUse says what a table stores that was computed in the time zone of the writing session.
+type timeZoneUse struct {
+	index  bool // on a virtual column or an expression
+	column bool
+}
+
+// dependsOnTimeZone reads a CREATE TABLE statement.
+func dependsOnTimeZone(createTable string) (use timeZoneUse) {
 	var timestampColumns []string
 	var dependentColumns []string // virtual columns that depend on the time zone
 
@@ -148,9 +154,7 @@ func definesTimeZoneIndex(createTable string) bool {
 		usesTimeZone := mentions(timestampColumns) || mentions(dependentColumns) || unixTimePattern.MatchString(line)
 
 		if indexLinePattern.MatchString(line) {
-			if mentions(dependentColumns) || usesTimeZone && functionalIndexPattern.MatchString(line) {
-				return true
-			}
+			use.index = use.index || mentions(dependentColumns) || usesTimeZone && functionalIndexPattern.MatchString(line)
 			continue
 		}
 
@@ -158,6 +162,7 @@ func definesTimeZoneIndex(createTable string) bool {
 		if match == nil {
 			continue
 		}
+		use.column = use.column || usesTimeZone && storedColumnPattern.MatchString(line)
 		name := match[1]
 		isTimestamp := match[2] != ""
 		if isTimestamp {
@@ -166,5 +171,5 @@ func definesTimeZoneIndex(createTable string) bool {
 			dependentColumns = append(dependentColumns, name)
 		}
 	}
-	return false
+	return use
 }
