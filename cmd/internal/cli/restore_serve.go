@@ -16,10 +16,12 @@ import (
 
 // serveOutput is the JSON that describes the server of `restore --serve`.
 type serveOutput struct {
-	Socket       string `json:"socket"`
-	DefaultsFile string `json:"defaults_file"`
-	Client       string `json:"client"` // a shell command
-	Dump         string `json:"dump"`   // a shell command, to which a database and its tables are appended
+	Socket       string   `json:"socket"`
+	DefaultsFile string   `json:"defaults_file"`
+	Client       string   `json:"client"` // a shell command
+	Dump         string   `json:"dump"`   // a shell command, to which a database and its tables are appended
+	Recipes      []recipe `json:"recipes"`
+	Warnings     []string `json:"warnings,omitempty"` // where a dump changes the data
 }
 
 func (r *directoryRestore) unpackAndServe(ctx context.Context, b *backup.Backup) error {
@@ -75,7 +77,7 @@ func (r *directoryRestore) serve(ctx context.Context, server sandbox.ServeOption
 		return r.explainServeFailure(err, server)
 	}
 
-	if err = r.printServed(server, served); err == nil {
+	if err = r.printServed(ctx, server, served); err == nil {
 		select {
 		case <-ctx.Done():
 			r.say("\nStopping the temporary mysqld")
@@ -113,29 +115,37 @@ func (r *directoryRestore) withServerHint(err error, server sandbox.ServeOptions
 }
 
 // printServed prints the commands that read from the server.
-func (r *directoryRestore) printServed(server sandbox.ServeOptions, served *sandbox.Served) error {
+func (r *directoryRestore) printServed(ctx context.Context, server sandbox.ServeOptions, served *sandbox.Served) error {
+	hazards, err := served.DumpHazards(ctx)
+	warnings := dumpWarnings(hazards)
+	if err != nil {
+		warnings = append(warnings, "a dump may round FLOAT values, lose the history of system-versioned tables, or stop at an invalid view: "+err.Error())
+	}
+
 	client, dump := restoredir.ClientPrograms(server)
 	login := " " + quote.Shell("--defaults-file="+served.ClientFile)
-	// Without DROP TABLE, loading a dump cannot replace a table by mistake.
-	dumpOptions := " --single-transaction --skip-add-drop-table"
-	if server.Flavor != "mariadb" {
-		dumpOptions += " --set-gtid-purged=OFF" // the dump would otherwise turn off the binary log, and not replicate
-	}
 	out := serveOutput{
 		Socket:       served.Socket(),
 		DefaultsFile: served.ClientFile,
 		Client:       r.sudoPrefix() + client + login,
-		Dump:         r.sudoPrefix() + dump + login + dumpOptions,
+		Dump:         dumpCommand(r.sudoPrefix()+dump+login, server.Flavor == "mariadb"),
+		Warnings:     warnings,
 	}
+	out.Recipes = recipes(out.Dump, client, hazards)
 
 	if r.wantsJSON() {
 		return r.printJSON(r.output(&out))
 	}
 	r.say("\nThe server is ready. It is read-only, and listens only on a private socket. In another terminal:")
 	r.say("\nBrowse the data:\n  %s", out.Client)
-	r.say("Dump a table:\n  %s DATABASE TABLE > dump.sql", out.Dump)
-	r.say("Dump a database:\n  %s --routines --events DATABASE > dump.sql", out.Dump)
-	r.say("Load the dump on the primary, with your own login (first create DATABASE if it was dropped):\n  %s DATABASE < dump.sql", client)
+	r.say("\nTo get data back, dump it here, and load it on the primary with your own login. No existing row is changed.")
+	for _, recipe := range out.Recipes {
+		r.say("For %s:\n  %s\n  %s", recipe.For, recipe.Dump, recipe.Load)
+	}
+	r.say("If the load loses its connection at a large row, raise max_allowed_packet on the primary to twice that row's size.")
+	for _, warning := range warnings {
+		r.say("WARNING: %s.", warning)
+	}
 	r.say("\nPress Ctrl-C to stop the server (or send SIGTERM to process %d).", os.Getpid())
 	return nil
 }

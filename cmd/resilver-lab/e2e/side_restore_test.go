@@ -68,7 +68,26 @@ func serveRestoredWith(t *testing.T, program string, c *lab.Cluster, n *lab.Node
 func runPrinted(t *testing.T, c *lab.Cluster, dir, output, heading string, replacements ...string) string {
 	t.Helper()
 	_, rest, _ := strings.Cut(output, heading)
-	command := strings.NewReplacer(replacements...).Replace(strings.Split(rest, "\n")[1])
+	return runShell(t, c, dir, strings.NewReplacer(replacements...).Replace(strings.Split(rest, "\n")[1]))
+}
+
+// runRecipe runs both commands of a recipe of `restore --serve`. The second gets a login to db1, the primary.
+func runRecipe(t *testing.T, c *lab.Cluster, dir, output, purpose string, replacements ...string) {
+	t.Helper()
+	_, rest, _ := strings.Cut(output, "For "+purpose+":\n")
+	commands := strings.Split(strings.NewReplacer(replacements...).Replace(rest), "\n")
+	runShell(t, c, dir, commands[0])
+	runShell(t, c, dir, withLogin(t, c.Node(1), commands[1]))
+}
+
+// withLogin adds root's login on a node to a command of the client.
+func withLogin(t *testing.T, n *lab.Node, command string) string {
+	program, arguments, _ := strings.Cut(strings.TrimSpace(command), " ")
+	return program + " --no-defaults --socket=" + n.Socket + " --user=" + rootOf(t, n) + " " + arguments
+}
+
+func runShell(t *testing.T, c *lab.Cluster, dir, command string) string {
+	t.Helper()
 	shell := exec.CommandContext(t.Context(), "sh", "-c", command)
 	shell.Dir, shell.Env = dir, clientEnv(c)
 	said, err := shell.CombinedOutput()
@@ -110,12 +129,7 @@ func checkSideRestore(t *testing.T, c *lab.Cluster, encrypted bool) {
 	}
 
 	output, stop := serveRestored(t, c, n, "--to", dir)
-	runPrinted(t, c, work, output, "Dump a database:", "DATABASE", "lab")
-	if dump := readFileOrError(work + "/dump.sql"); !strings.Contains(dump, "purge_orders") || !strings.Contains(dump, "`nothing`") {
-		t.Error("the dump of the database lacks its event or its procedure")
-	}
-	runPrinted(t, c, work, output, "Dump a table:", "DATABASE TABLE", "lab orders")
-	runPrinted(t, c, work, output, "Load the dump", "DATABASE", "--no-defaults --socket="+primary.Socket+" --user="+rootOf(t, primary)+" lab")
+	runRecipe(t, c, work, output, "a dropped table", "DATABASE", "lab", "TABLE", "orders")
 	stop()
 
 	requireEqualData(t, c)

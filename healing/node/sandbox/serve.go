@@ -48,6 +48,7 @@ type Served struct {
 	// ClientFile is an option file with the login. Only the user of this process can read it.
 	ClientFile string
 	home       *serveHome
+	password   secret.Secret
 }
 
 // ErrUnreadable means that a server has started, but cannot decrypt all tables with the given keys.
@@ -69,9 +70,9 @@ func Serve(ctx context.Context, opts ServeOptions, datadir string) (*Served, err
 		return nil, err
 	}
 
-	served := &Served{Server: server, ClientFile: filepath.Join(home.path, clientFileName), home: home}
+	served := &Served{Server: server, ClientFile: filepath.Join(home.path, clientFileName), home: home, password: password}
 	if err == nil {
-		err = server.whileRunning(ctx, func(ctx context.Context) error { return served.check(ctx, password) })
+		err = server.whileRunning(ctx, served.check)
 	}
 	if err == nil {
 		// The protocol keeps a host in ~/.mylogin.cnf from sending the client to another server.
@@ -150,9 +151,23 @@ func (h *serveHome) launchSpec(ctx context.Context, datadir string) (launchSpec,
 	return launchSpec{role: roleServe, work: work, argv: argv, stallTimeout: serveStallTimeout, logger: h.Logger}, nil
 }
 
+func (s *Served) connect() (*mysql.Server, error) {
+	return mysql.Open(mysql.Options{Socket: s.Socket(), User: mysql.ReaderUser, Password: s.password, Timeout: serveStatementTimeout, Logger: s.logger})
+}
+
+// DumpHazards returns what a dump from the server would get wrong.
+func (s *Served) DumpHazards(ctx context.Context) (mysql.DumpHazards, error) {
+	db, err := s.connect()
+	if err != nil {
+		return mysql.DumpHazards{}, err
+	}
+	defer func() { _ = db.Disconnect() }()
+	return db.DumpHazards(ctx)
+}
+
 // check fails unless the login works and the keys, if any, decrypt every table. A server starts in either case.
-func (s *Served) check(ctx context.Context, password secret.Secret) error {
-	db, err := mysql.Open(mysql.Options{Socket: s.Socket(), User: mysql.ReaderUser, Password: password, Timeout: serveStatementTimeout, Logger: s.logger})
+func (s *Served) check(ctx context.Context) error {
+	db, err := s.connect()
 	if err != nil {
 		return err
 	}

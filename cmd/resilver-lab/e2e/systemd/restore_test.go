@@ -168,7 +168,7 @@ func (r *recovery) restoreTable(id string) {
 	server.await("Press Ctrl-C")
 
 	// The manual shows MySQL's commands, with an example of the temporary path.
-	printed := regexp.MustCompile(`Dump a table:\n +(.*)`).FindStringSubmatch(server.output())
+	printed := regexp.MustCompile(`For a dropped table:\n +(.*)`).FindStringSubmatch(server.output())
 	if printed == nil {
 		r.t.Fatalf("no command dumps a table:\n%s", server.output())
 	}
