@@ -57,6 +57,9 @@ type Age struct {
 	IdentityFile string   `yaml:"identity_file"` // secret; needed only to restore
 	// AllowPlaintext lets a node without Recipients write to the store although its cluster encrypts, or has done so.
 	AllowPlaintext bool `yaml:"allow_plaintext"`
+
+	// Identity is no key. It takes the place of IdentityFile in one operation, for which an operator has supplied it.
+	Identity secret.Secret
 }
 
 var (
@@ -292,4 +295,10 @@ func (c *Config) checkBackupFiles(k *checker) {
 	if _, _, isS3 := b.Bucket(); !isS3 && b.S3 != (S3{}) {
 		k.report("backup.s3", "has no effect, because backup.store is not an S3 bucket", "set backup.store to s3://BUCKET/PREFIX, or remove this section")
 	}
+}
+
+// WithIdentity returns the settings with the text of an age identity file, which may be zero.
+func (b Backup) WithIdentity(identity secret.Secret) Backup {
+	b.Age.Identity = identity
+	return b
 }

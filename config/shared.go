@@ -104,7 +104,9 @@ func (c *Config) LiveKeys() (out []Key) {
 func (c *Config) keysOf(path string, v reflect.Value) (out []Key) {
 	if isSection(v) {
 		for field, value := range v.Fields() {
-			out = append(out, c.keysOf(joinKeyPath(path, field.Tag.Get("yaml")), value)...)
+			if key := field.Tag.Get("yaml"); key != "" {
+				out = append(out, c.keysOf(joinKeyPath(path, key), value)...)
+			}
 		}
 		return out
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"resilver/config/secret"
 	"resilver/watchdog/model"
 	"resilver/watchdog/pass"
 	"resilver/watchdog/policy"
@@ -28,6 +29,7 @@ type RebuildPlan struct {
 	Primary   string
 	Store     *model.StoreBackup // set for a backup into backup.store
 	BackupRef string             // the ID or path by which an operator has named the backup to restore
+	Identity  secret.Secret      // the age identity that an operator has supplied, if any; it is never stored
 	policy.RebuildRequest
 }
 

@@ -9,6 +9,7 @@ import (
 	"filippo.io/age"
 
 	"resilver/config"
+	"resilver/config/secret"
 	"resilver/healing/backup/store"
 )
 
@@ -18,6 +19,7 @@ type Repository struct {
 	memory       *memory
 	recipients   []age.Recipient
 	identityFile string
+	identity     secret.Secret // replaces identityFile unless it is zero
 	// allowPlaintext is backup.age.allow_plaintext.
 	allowPlaintext bool
 	// compressionThreads is backup.compression_threads.
@@ -36,12 +38,14 @@ func Open(cfg config.Backup) (*Repository, error) {
 	if err != nil {
 		return nil, fmt.Errorf("backup.age.recipients: %w: run `resilver check-config`", err)
 	}
-	return &Repository{store: s, memory: &memory{}, recipients: recipients, identityFile: cfg.Age.IdentityFile, allowPlaintext: cfg.Age.AllowPlaintext, compressionThreads: cfg.CompressionThreads}, nil
+	return &Repository{store: s, memory: &memory{}, recipients: recipients, identityFile: cfg.Age.IdentityFile, identity: cfg.Age.Identity,
+		allowPlaintext: cfg.Age.AllowPlaintext, compressionThreads: cfg.CompressionThreads}, nil
 }
 
 // inDir returns the repository in a directory other than backup.store, for reading.
 func inDir(cfg config.Backup, dir string) *Repository {
-	return &Repository{store: store.Dir(dir), memory: &memory{}, identityFile: cfg.Age.IdentityFile, compressionThreads: cfg.CompressionThreads}
+	return &Repository{store: store.Dir(dir), memory: &memory{}, identityFile: cfg.Age.IdentityFile, identity: cfg.Age.Identity,
+		compressionThreads: cfg.CompressionThreads}
 }
 
 // String returns the store's path or s3:// URL.

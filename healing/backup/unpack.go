@@ -186,22 +186,27 @@ func (r *Repository) readArchive(ctx context.Context, dir string, archive *Archi
 
 // decrypt reads the age header from encrypted, and returns a reader of the plain text.
 func (r *Repository) decrypt(encrypted io.Reader) (io.Reader, error) {
-	const fix = "set backup.age.identity_file to a file with the private key of one of its recipients"
-	if r.identityFile == "" {
-		return nil, fmt.Errorf("%w: it is encrypted with age; %s", ErrIdentity, fix)
+	const fix = "pass the private key of one of its recipients with --identity FILE"
+	text, source := r.identity, "the file of --identity"
+	if text.IsZero() {
+		if r.identityFile == "" {
+			return nil, fmt.Errorf("%w: it is encrypted with age; %s", ErrIdentity, fix)
+		}
+		var err error
+		if text, err = secret.FromFile(r.identityFile); err != nil { // the result is not fs.ErrNotExist, as the backup exists
+			return nil, fmt.Errorf("%w: %s; %s", ErrIdentity, err.Error(), fix)
+		}
+		source = r.identityFile
 	}
-	text, err := secret.FromFile(r.identityFile)
-	if err != nil {
-		return nil, fmt.Errorf("%w: backup.age.identity_file: %s", ErrIdentity, err.Error()) // not fs.ErrNotExist, as the backup exists
-	}
+
 	identities, err := age.ParseIdentities(strings.NewReader(text.Reveal()))
 	if err != nil { // it may quote the file
-		return nil, fmt.Errorf("%w: %s is not an identity file from age-keygen; %s", ErrIdentity, r.identityFile, fix)
+		return nil, fmt.Errorf("%w: %s is not an identity file from age-keygen; %s", ErrIdentity, source, fix)
 	}
 
 	plain, err := age.Decrypt(encrypted, identities...)
 	if _, wrong := errors.AsType[*age.NoIdentityMatchError](err); wrong {
-		return nil, fmt.Errorf("%w: no identity in %s fits; %s", ErrIdentity, r.identityFile, fix)
+		return nil, fmt.Errorf("%w: no identity in %s fits; %s", ErrIdentity, source, fix)
 	}
 	if err != nil {
 		return nil, readError{err}

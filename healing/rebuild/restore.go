@@ -102,7 +102,7 @@ func (r *Rebuild) unpackBackup(ctx context.Context) error {
 // findBackup returns the backup to unpack. For a replay, it also finds and holds the segments.
 func (r *Rebuild) findBackup(ctx context.Context) (*backup.Backup, error) {
 	if r.journal.Restore.Backup.Replay == nil {
-		return backup.Find(ctx, r.opts.BackupConfig, r.journal.Restore.Ref)
+		return backup.Find(ctx, r.opts.BackupConfig.WithIdentity(r.plan.Identity), r.journal.Restore.Ref)
 	}
 	if err := r.planReplay(ctx); err != nil {
 		return nil, err

@@ -27,7 +27,7 @@ func (p replayProgress) String() string {
 
 // planReplay finds the planned segments in the store again, and keeps them from expiring until r.releaseSegments is called.
 func (r *Rebuild) planReplay(ctx context.Context) error {
-	repo, err := backup.Open(r.opts.BackupConfig)
+	repo, err := backup.Open(r.opts.BackupConfig.WithIdentity(r.plan.Identity))
 	if err != nil {
 		return err
 	}

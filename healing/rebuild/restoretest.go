@@ -25,7 +25,7 @@ const readBackLimit = 4 * time.Hour
 // runRestoreTest runs a restore test. steps restore one backup.
 func (r *Rebuild) runRestoreTest(ctx context.Context, steps job) error {
 	ctx = store.OutlastOutages(ctx)
-	repo, err := backup.Open(r.opts.BackupConfig)
+	repo, err := backup.Open(r.opts.BackupConfig.WithIdentity(r.plan.Identity))
 	if err != nil {
 		return err
 	}

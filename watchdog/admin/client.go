@@ -62,6 +62,9 @@ func (c *Client) Status(ctx context.Context) (Status, error) { return get[Status
 // Plan returns the recovery action that the node's sidecar would take now, and the results of its safety checks.
 func (c *Client) Plan(ctx context.Context) (Plan, error) { return get[Plan](ctx, c, "plan") }
 
+// Lease returns the rebuild lease, and the cluster's ID.
+func (c *Client) Lease(ctx context.Context) (Lease, error) { return get[Lease](ctx, c, "lease") }
+
 // Primary returns the primary that is recorded in Raft. A quorum confirms the answer, so it is not just this node's
 // local copy.
 func (c *Client) Primary(ctx context.Context) (Primary, error) {

@@ -93,6 +93,8 @@ type RebuildRequest struct {
 	WipeFirst bool `json:"wipe_first,omitempty"`
 	// Provision turns an empty server into a replica. It is valid only for a rebuild.
 	Provision bool `json:"provision,omitempty"`
+	// LentIdentity is valid only for a restore test.
+	LentIdentity
 
 	// The server derives the remaining fields from the route and the caller.
 

@@ -18,6 +18,7 @@ type RestoreRequest struct {
 	// what an earlier plan with that backup has shown.
 	Target    *model.RestoreTarget `json:"target,omitempty"`
 	Confirmed *model.Replay        `json:"confirmed,omitempty"`
+	LentIdentity
 }
 
 // RestorePlan describes what a restore does to the cluster.
@@ -44,12 +45,18 @@ type RestorePlan struct {
 
 // Restore plans or starts the return of the whole cluster to a backup.
 func (c *Client) Restore(ctx context.Context, r RestoreRequest) (out RestorePlan, err error) {
+	if err := c.seal(ctx, &r.LentIdentity); err != nil {
+		return out, err
+	}
 	err = c.post(ctx, "restore", r, &out)
 	return out, err
 }
 
 // TestRestore starts a restore test. It returns once the node has been granted the cluster's rebuild lease.
 func (c *Client) TestRestore(ctx context.Context, r RebuildRequest) (RebuildResponse, error) {
+	if err := c.seal(ctx, &r.LentIdentity); err != nil {
+		return RebuildResponse{}, err
+	}
 	return c.requestRebuild(ctx, "backup/test", r)
 }
 

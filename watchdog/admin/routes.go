@@ -48,7 +48,8 @@ func (s *Server) routes() http.Handler {
 	post("/v1/backup", longTimeout, s.afterElection(s.rebuildHandler(state.TriggerBackup)))
 	post("/v1/backup/test", longTimeout, s.afterElection(s.rebuildHandler(state.TriggerRestoreTest)))
 	post("/v1/rollback", longTimeout, s.afterElection(s.rebuildHandler(state.TriggerRollback)))
-	post("/v1/restore", longTimeout, s.afterElection(withBody(daemon.Restore)))
+	post("/v1/restore", longTimeout, s.afterElection(withBody(s.restore)))
+	post("/v1/sealing-key", shortTimeout, s.unsealer.handleNewKey)
 	post("/v1/cancel", shortTimeout, withCaller(daemon.Cancel))
 	post("/v1/pause", shortTimeout, withBodyNoResponse(s.pause))
 	post("/v1/resume", shortTimeout, withBodyNoResponse(s.resume))
@@ -212,6 +213,10 @@ func (s *Server) rebuildHandler(trigger string) handler {
 			return nil, err
 		}
 
+		if err := s.unsealer.unseal(&req.LentIdentity); err != nil {
+			return nil, err
+		}
+
 		req.By = by
 		req.Trigger = trigger
 		if trigger == triggerRejoin {
@@ -238,12 +243,21 @@ func (r RebuildRequest) validate(trigger string) error {
 		return UsageErrorf("a rollback takes no donor or method, because it clones nothing")
 	case trigger == state.TriggerRestoreTest && (r.From != "" || r.Method != ""):
 		return UsageErrorf("a restore test takes no donor or method, because its data comes from backup.store")
+	case trigger != state.TriggerRestoreTest && r.Sealed != nil:
+		return UsageErrorf("only a restore or a restore test takes an age identity")
 	case (r.WipeFirst || r.Provision) && trigger != state.TriggerManual:
 		return UsageErrorf("only a rebuild can wipe first or provision")
 	case r.Provision && r.WipeFirst:
 		return UsageErrorf("--provision and --wipe-first cannot be combined")
 	}
 	return nil
+}
+
+func (s *Server) restore(ctx context.Context, req RestoreRequest, by string) (RestorePlan, error) {
+	if err := s.unsealer.unseal(&req.LentIdentity); err != nil {
+		return RestorePlan{}, err
+	}
+	return s.opts.Daemon.Restore(ctx, req, by)
 }
 
 // maxPause limits a timed pause. A JSON number can exceed the range of time.Duration, which would then overflow.

@@ -42,6 +42,7 @@ type Options struct {
 
 // Server serves the admin API on a Unix socket.
 type Server struct {
+	unsealer     unsealer
 	opts         Options
 	access       access
 	listener     net.Listener

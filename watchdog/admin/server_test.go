@@ -89,7 +89,7 @@ func (d *fakeDaemon) Cancel(_ context.Context, by string) (CancelResponse, error
 	return CancelResponse{InProgress: new(true), ID: "r1"}, d.record("cancel by %s", by)
 }
 func (d *fakeDaemon) Restore(_ context.Context, r RestoreRequest, by string) (RestorePlan, error) {
-	return RestorePlan{Node: "db2"}, d.record("restore %s by %s", r.Backup, by)
+	return RestorePlan{Node: "db2"}, d.record("restore %s%s by %s", r.Backup, r.Identity.Reveal(), by)
 }
 func (d *fakeDaemon) Pause(_ context.Context, p model.Pause) error {
 	return d.record("pause %s %q %q until %v", p.By, p.Reason, p.Node, !p.Until.IsZero())
@@ -217,19 +217,19 @@ func TestRequestsReachTheDaemon(t *testing.T) {
 	if err != nil || answer != d.answer {
 		t.Fatalf("rebuild: %+v, %v", answer, err)
 	}
-	if want := fmt.Sprintf("rebuild {From:db2 Method: Override:[budget-node] To: WipeFirst:false Provision:false Rejoin:false By:%s Trigger:manual}", me); d.lastCall() != want {
+	if want := fmt.Sprintf("rebuild {From:db2 Method: Override:[budget-node] To: WipeFirst:false Provision:false LentIdentity:{Identity:*** Sealed:[]} Rejoin:false By:%s Trigger:manual}", me); d.lastCall() != want {
 		t.Errorf("asked %s, want %s", d.lastCall(), want)
 	}
 	for want, do := range map[string]func() error{
-		fmt.Sprintf("rebuild {From: Method: Override:[] To: WipeFirst:false Provision:false Rejoin:false By:%s Trigger:drill}", me): func() error {
+		fmt.Sprintf("rebuild {From: Method: Override:[] To: WipeFirst:false Provision:false LentIdentity:{Identity:*** Sealed:[]} Rejoin:false By:%s Trigger:drill}", me): func() error {
 			_, err := c.Drill(ctx, RebuildRequest{})
 			return err
 		},
-		fmt.Sprintf("rebuild {From: Method: Override:[local-objects] To: WipeFirst:false Provision:false Rejoin:false By:%s Trigger:rollback}", me): func() error {
+		fmt.Sprintf("rebuild {From: Method: Override:[local-objects] To: WipeFirst:false Provision:false LentIdentity:{Identity:*** Sealed:[]} Rejoin:false By:%s Trigger:rollback}", me): func() error {
 			_, err := c.Rollback(ctx, RebuildRequest{Override: []string{"local-objects"}})
 			return err
 		},
-		fmt.Sprintf("rebuild {From: Method: Override:[] To:/backups WipeFirst:false Provision:false Rejoin:false By:%s Trigger:backup}", me): func() error {
+		fmt.Sprintf("rebuild {From: Method: Override:[] To:/backups WipeFirst:false Provision:false LentIdentity:{Identity:*** Sealed:[]} Rejoin:false By:%s Trigger:backup}", me): func() error {
 			_, err := c.Backup(ctx, RebuildRequest{To: "/backups"})
 			return err
 		},

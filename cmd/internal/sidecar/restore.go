@@ -37,6 +37,7 @@ func (d *daemon) Restore(ctx context.Context, req admin.RestoreRequest, by strin
 		By:             by,
 		Decision:       decision,
 		BackupRef:      req.Backup,
+		Identity:       req.Identity,
 		RebuildRequest: plan.RebuildRequest,
 	})
 	if refusal, ok := errors.AsType[*model.Refusal](err); ok {

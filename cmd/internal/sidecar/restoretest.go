@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 
+	"resilver/config/secret"
 	"resilver/watchdog"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
+	"resilver/watchdog/policy"
 )
 
 // newTestScheduler returns the component that runs the restore tests of backup.test_schedule.
@@ -27,9 +29,11 @@ func (s *Sidecar) newTestScheduler(starter watchdog.Starter) *watchdog.TestSched
 			}
 			return cron, parsed
 		},
-		Request: s.keeper.RestoreTestRequest,
-		State:   s.raft.State,
-		Update:  s.raft.UpdateBackups,
+		Request: func(ctx context.Context) (policy.RebuildRequest, error) {
+			return s.keeper.RestoreTestRequest(ctx, secret.Secret{})
+		},
+		State:  s.raft.State,
+		Update: s.raft.UpdateBackups,
 	}
 }
 
@@ -43,10 +47,10 @@ func (d *daemon) startRestoreTest(ctx context.Context, req admin.RebuildRequest)
 			"to test a backup in another place, run `resilver restore PATH --to DIR --serve`", d.configPath())
 	}
 
-	policyReq, err := d.keeper.RestoreTestRequest(ctx)
+	policyReq, err := d.keeper.RestoreTestRequest(ctx, req.Identity)
 	if missing, ok := errors.AsType[*watchdog.MissingKeysError](err); ok {
 		return admin.RebuildResponse{}, admin.Refuse([]model.Guard{{ID: "encryption", Verdict: model.Fail, Value: "no identity", Want: "an age identity",
-			Reason: "not tested: " + missing.Reason, Hint: "run `resilver backup test` on a replica that has backup.age.identity_file"}})
+			Reason: "not tested: " + missing.Reason, Hint: "run `resilver backup test --identity FILE` with the private key of one of backup.age.recipients"}})
 	}
 	if err != nil {
 		return admin.RebuildResponse{}, err
@@ -58,7 +62,7 @@ func (d *daemon) startRestoreTest(ctx context.Context, req admin.RebuildRequest)
 		return admin.RebuildResponse{}, refuseManual(decision, policyReq)
 	}
 
-	plan.By = req.By
+	plan.By, plan.Identity = req.By, req.Identity
 	record, err := d.healer.Begin(ctx, plan)
 	if refusal, ok := errors.AsType[*model.Refusal](err); ok {
 		return admin.RebuildResponse{}, explainLeaseRefusal(decision, refusal, policyReq.GuardHint(refusal.Guard, d.cfg.Node.Name))

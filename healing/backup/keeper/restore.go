@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"strings"
 
 	"resilver/config"
+	"resilver/config/secret"
 	"resilver/healing/backup"
 	"resilver/healing/node/datadir"
 	"resilver/watchdog"
@@ -17,11 +19,33 @@ import (
 )
 
 // FindDataToRestore returns the backup that the request names, or the backup and the replay that reach its target.
-func (k *Keeper) FindDataToRestore(ctx context.Context, req admin.RestoreRequest) (model.BackupSummary, error) {
+func (k *Keeper) FindDataToRestore(ctx context.Context, req admin.RestoreRequest) (summary model.BackupSummary, err error) {
+	cfg := k.opts.Config().WithIdentity(req.Identity)
 	if req.Target == nil && req.Confirmed == nil {
-		return k.findBackupToRestore(ctx, req.Backup)
+		summary, err = k.findBackupToRestore(ctx, cfg, req.Backup)
+	} else {
+		summary, err = k.findReplay(ctx, cfg, req)
 	}
-	cfg := k.opts.Config()
+	if unseen := whyIdentityIsUnseen(cfg); errors.Is(err, backup.ErrIdentity) && unseen != "" {
+		err = fmt.Errorf("%w: %s; pass the file with --identity FILE instead", backup.ErrIdentity, unseen)
+	}
+	return summary, err
+}
+
+// whyIdentityIsUnseen explains a backup.age.identity_file that does not exist for this process, or returns "". Its unit
+// hides some directories.
+func whyIdentityIsUnseen(cfg config.Backup) string {
+	if cfg.Age.IdentityFile == "" || !cfg.Age.Identity.IsZero() {
+		return ""
+	}
+	if _, err := os.Stat(cfg.Age.IdentityFile); err == nil {
+		return ""
+	}
+	return "the sidecar cannot see backup.age.identity_file " + cfg.Age.IdentityFile + ": it is missing, or in a home directory or /tmp"
+}
+
+// findReplay returns the backup and the replay that reach the request's target.
+func (k *Keeper) findReplay(ctx context.Context, cfg config.Backup, req admin.RestoreRequest) (model.BackupSummary, error) {
 	if cfg.Store == "" {
 		return model.BackupSummary{}, admin.UsageErrorf("backup.store is not set: set it to the store with the binary log archive in %s, and run `resilver install`", k.opts.ConfigPath)
 	}
@@ -61,8 +85,7 @@ func (k *Keeper) FindDataToRestore(ctx context.Context, req admin.RestoreRequest
 
 // findBackupToRestore returns the backup with this ID or path, if it can be read. A path must be in backup.dirs, because
 // an operator need not be root, and must not make the sidecar use any other files as a datadir.
-func (k *Keeper) findBackupToRestore(ctx context.Context, ref string) (model.BackupSummary, error) {
-	cfg := k.opts.Config()
+func (k *Keeper) findBackupToRestore(ctx context.Context, cfg config.Backup, ref string) (model.BackupSummary, error) {
 	if ref == "" || ref == "." {
 		return model.BackupSummary{}, admin.UsageErrorf("name the backup to restore; `resilver backup list` shows the IDs")
 	}
@@ -89,8 +112,8 @@ func (k *Keeper) findBackupToRestore(ctx context.Context, ref string) (model.Bac
 }
 
 // RestoreTestRequest returns the request for a test that begins with the backup that a restore would use. Damage is no
-// error here: the test is to find it again, and so to record a failure.
-func (k *Keeper) RestoreTestRequest(ctx context.Context) (policy.RebuildRequest, error) {
+// error here: the test is to find it again, and so to record a failure. identity is zero unless an operator has supplied one.
+func (k *Keeper) RestoreTestRequest(ctx context.Context, identity secret.Secret) (policy.RebuildRequest, error) {
 	ctx, cancel := context.WithTimeout(ctx, storeListTimeout)
 	defer cancel()
 
@@ -98,19 +121,38 @@ func (k *Keeper) RestoreTestRequest(ctx context.Context) (policy.RebuildRequest,
 	if evidence.ClusterID == "" { // the sidecar has only just started
 		return policy.RebuildRequest{}, model.ErrNoQuorum
 	}
-	summary, err := k.planRestoreTest(ctx, k.opts.Config(), evidence)
+	cfg := k.opts.Config().WithIdentity(identity)
+	summary, err := k.planRestoreTest(ctx, cfg, evidence)
 	if errors.Is(err, backup.ErrIdentity) {
-		for inner := errors.Unwrap(err); errors.Unwrap(inner) != nil; inner = errors.Unwrap(err) {
-			err = inner // which object was read is of no interest
-		}
-		err = &watchdog.MissingKeysError{Reason: err.Error()}
+		err = &watchdog.MissingKeysError{Reason: whyCannotDecrypt(cfg, err)}
 	}
 	// Even a scheduled test is an operator's request, and changes no server. It therefore also runs in observe mode.
 	return policy.RebuildRequest{Kind: state.KindRestoreTest, Manual: true, Restore: &summary}, err
 }
 
+// whyCannotDecrypt explains err, which is [backup.ErrIdentity], for a restore test. To keep the identity off the nodes is
+// no fault.
+func whyCannotDecrypt(cfg config.Backup, err error) string {
+	const byHand = "; to test a restore, run `resilver backup test --identity FILE` on a replica"
+	if cfg.Age.IdentityFile == "" && cfg.Age.Identity.IsZero() {
+		return "the age identity is kept elsewhere" + byHand
+	}
+	if unseen := whyIdentityIsUnseen(cfg); unseen != "" {
+		return unseen + byHand
+	}
+
+	for inner := errors.Unwrap(err); errors.Unwrap(inner) != nil; inner = errors.Unwrap(err) {
+		err = inner // which object was read is of no interest
+	}
+	return err.Error()
+}
+
 func (k *Keeper) planRestoreTest(ctx context.Context, cfg config.Backup, evidence model.BackupEvidence) (model.BackupSummary, error) {
-	repo, err := k.session.Reopen(cfg)
+	open := k.session.Reopen
+	if !cfg.Age.Identity.IsZero() {
+		open = backup.Open // the session would keep the identity
+	}
+	repo, err := open(cfg)
 	if err != nil {
 		return model.BackupSummary{}, err
 	}
