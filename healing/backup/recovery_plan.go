@@ -16,6 +16,9 @@ import (
 // ErrUnreachable means that the binary log archive cannot reach the target of a restore.
 var ErrUnreachable = errors.New("the binary log archive cannot reach this target")
 
+// ErrAmbiguous comes with [ErrUnreachable] if several timelines have the target.
+var ErrAmbiguous = errors.New("timelines match it")
+
 // Target is the point at which a point-in-time restore ends. The zero Target is the end of the archive.
 type Target struct {
 	// Time, if set, includes the transactions that were committed before it. It is rounded down to a second.
@@ -241,8 +244,8 @@ func (r *Repository) findTimeline(ctx context.Context, listed listing, req Recov
 		}
 	}
 	if len(matching) > 1 {
-		return nil, fmt.Errorf("%w: %d timelines match it, so add the ID of a backup of the right one; %s",
-			ErrUnreachable, len(matching), describeWindows(ctx, matching))
+		return nil, fmt.Errorf("%w: %d %w, so add the ID of a backup of the right one; %s",
+			ErrUnreachable, len(matching), ErrAmbiguous, describeWindows(ctx, matching))
 	}
 	return matching[0], nil
 }

@@ -3,8 +3,12 @@ package backup
 import (
 	"context"
 	"errors"
+	"io"
 	"io/fs"
+	"slices"
 	"time"
+
+	"resilver/watchdog/gtidset"
 )
 
 // isUnusable reports whether an error concerns only the one object that was read.
@@ -142,4 +146,36 @@ func Scan[T any](ctx context.Context, t *Timeline, from, until time.Time, read f
 		}
 	}
 	return errors.Join(damage, err)
+}
+
+// ReadSince calls use with the binary log of each segment, from the first that has one of the transactions to the last of
+// the timeline, as [Timeline.Read] does. It fails if any of these segments is missing or damaged.
+func (t *Timeline) ReadSince(ctx context.Context, gtids []gtidset.GTID, use func(s Segment, log io.Reader) error) error {
+	s, err := t.firstSegmentWith(ctx, func(s Segment) bool { return slices.ContainsFunc(gtids, s.After.Contains) })
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(gtids, s.Before.Contains) {
+		return t.expiredError(ctx, s.Number-1)
+	}
+
+	for {
+		last := s.Number
+		if s.Transactions == 0 {
+			last, err = t.idleAround(ctx, s, 1)
+		} else {
+			err = t.Read(ctx, s, func(log io.Reader) error { return use(s, log) })
+		}
+		if err != nil || last >= t.Last.Number {
+			return err
+		}
+
+		end := s.After
+		if s, err = t.Segment(ctx, last+1); err != nil {
+			return err
+		}
+		if !s.Before.Equal(end) {
+			return t.damagedError(s.Number, "it begins at %s, but what precedes it ends at %s", s.Before, end)
+		}
+	}
 }

@@ -29,7 +29,7 @@ that is HELD does not expire. One whose KIND says "incomplete" lacks the rows of
 some non-InnoDB tables. FAULTS are what is known against a backup: "drift" of
 its donor, "damaged", "test-failed", in "cold-storage", or "other-series" than
 this host's mysqld. KEPT says until when a backup stays as the weekly or monthly
-one.
+one. CLUSTER has the start of the cluster's ID if several have the same name.
 
 With backup.archive_binlogs, each timeline's restorable window follows: the
 period to which "resilver restore --time" can restore.`
@@ -111,6 +111,7 @@ func (a *app) printBackups(ctx context.Context, cfg *config.Config) error {
 	for _, problem := range catalog.Unreadable {
 		safeFprintf(a.Stderr, "WARNING: not listed: %v\n", problem)
 	}
+	clusters := clusterNames{own: clusterName{cfg.Cluster.Name, a.ownClusterID(ctx)}}
 	restorable := backup.Judge(backup.Catalog{Backups: backups, Chains: catalog.Chains}, localEvidence(cfg, backups))
 	windows := timelineWindows(restorable.Windows)
 
@@ -121,6 +122,10 @@ func (a *app) printBackups(ctx context.Context, cfg *config.Config) error {
 		listed.Held, listed.Kept, err = holds.Held, holds.Periodic, errors.Join(err, holdsErr)
 		listed.Window = windows.of(b.Backup)
 		list = append(list, listed)
+		clusters.listed = append(clusters.listed, clusterName{b.Cluster, b.ClusterID})
+	}
+	for _, w := range windows {
+		clusters.listed = append(clusters.listed, clusterName{w.Timeline.Cluster, w.Timeline.ClusterID})
 	}
 
 	switch {
@@ -128,20 +133,21 @@ func (a *app) printBackups(ctx context.Context, cfg *config.Config) error {
 		return errors.Join(err, a.printJSON(list))
 	case len(list) == 0:
 		a.printf("There is no backup in %s.\n", backupPlaces(cfg.Backup))
-		windows.print(a.Stdout)
+		windows.print(a.Stdout, clusters)
 		return err
 	}
 	rows := [][]string{{"ID", "TAKEN", "AGE", "SIZE", "CLUSTER", "NODE", "SERVER", "KIND", "ENCRYPTED", "HELD", "FAULTS", "KEPT"}}
 	for _, listed := range list {
-		rows = append(rows, listed.row())
+		rows = append(rows, listed.row(clusters))
 	}
 	printTable(a.Stdout, rows)
-	windows.print(a.Stdout)
+	windows.print(a.Stdout, clusters)
 	for _, listed := range list {
 		if len(listed.Faults) > 0 {
 			a.printf("WARNING: backup %s: %s.\n", listed.ID, listed.Faults)
 		}
 	}
+	clusters.printPredecessors(a.Stdout, list)
 	return err
 }
 
@@ -159,7 +165,7 @@ func localEvidence(cfg *config.Config, backups []*backup.Backup) (evidence model
 	return evidence
 }
 
-func (b *listedBackup) row() []string {
+func (b *listedBackup) row(clusters clusterNames) []string {
 	kind, held := "manual", "no"
 	if b.Scheduled {
 		kind = "scheduled"
@@ -189,7 +195,7 @@ func (b *listedBackup) row() []string {
 	for _, hold := range b.Kept {
 		kept = append(kept, hold.Period+" until "+hold.Until.UTC().Format(time.DateOnly))
 	}
-	return []string{b.ID, takenText(b.Taken), takenAgoText(b.Taken), size.Text(b.Bytes), b.Cluster, b.Node,
+	return []string{b.ID, takenText(b.Taken), takenAgoText(b.Taken), size.Text(b.Bytes), clusters.label(b.Cluster, b.ClusterID), b.Node,
 		serverVersionText(b.Flavor, b.ServerVersion), kind, encrypted, held, orDash(strings.Join(faults, ",")), orDash(strings.Join(kept, ", "))}
 }
 

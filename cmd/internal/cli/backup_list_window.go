@@ -45,7 +45,7 @@ func (windows timelineWindows) of(b *backup.Backup) *listedWindow {
 	return nil
 }
 
-func (windows timelineWindows) print(out io.Writer) {
+func (windows timelineWindows) print(out io.Writer, clusters clusterNames) {
 	if len(windows) == 0 {
 		return
 	}
@@ -66,7 +66,7 @@ func (windows timelineWindows) print(out io.Writer) {
 		case w.Timeline.HasBackup():
 			period = "none yet: the archive has not caught up with a backup"
 		}
-		rows = append(rows, []string{strconv.Itoa(w.Timeline.Number), w.Timeline.Cluster, period, oldest})
+		rows = append(rows, []string{strconv.Itoa(w.Timeline.Number), clusters.label(w.Timeline.Cluster, w.Timeline.ClusterID), period, oldest})
 	}
 	safeFprintf(out, "\n")
 	printTable(out, rows)

@@ -14,6 +14,8 @@ import (
 
 	"resilver/cmd/internal/container"
 	"resilver/config"
+	"resilver/config/quote"
+	"resilver/config/secret"
 	"resilver/healing/backup"
 )
 
@@ -31,6 +33,45 @@ func (s *backupSource) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&s.s3.Endpoint, "s3-endpoint", "", "URL of the S3 server; credentials then come from the AWS_* variables or ~/.aws/credentials")
 	c.Flags().StringVar(&s.s3.Region, "s3-region", "", "region of the S3 bucket")
 	c.Flags().StringVar(&s.s3.CAFile, "s3-ca-file", "", "PEM file with the CA of the S3 server")
+}
+
+func addIdentityFlag(c *cobra.Command, path *string) {
+	c.Flags().StringVar(path, "identity", "", "age identity file, instead of backup.age.identity_file")
+}
+
+// readIdentity returns the content of the file of --identity, for the sidecar. It is zero if path is empty.
+func readIdentity(path string) (secret.Secret, error) {
+	if path == "" {
+		return secret.Secret{}, nil
+	}
+	identity, err := secret.FromFile(path)
+	if err != nil {
+		return identity, &usageError{fmt.Errorf("--identity: %w", err)}
+	}
+	return identity, nil
+}
+
+// flagWords returns the flags with which another command reads the same backups.
+func (s *backupSource) flagWords() (words []string) {
+	if s.configFile != defaultConfig {
+		words = append(words, "--config", s.configFile)
+	}
+	for _, flag := range [][]string{{"--from", s.from}, {"--s3-endpoint", s.s3.Endpoint}, {"--s3-region", s.s3.Region},
+		{"--s3-ca-file", s.s3.CAFile}, {"--identity", s.identity}} {
+		if flag[1] != "" {
+			words = append(words, flag...)
+		}
+	}
+	return words
+}
+
+// restoreBeforeCommand returns the command that serves the data as it was just before a transaction. backupID may be empty.
+func (s *backupSource) restoreBeforeCommand(backupID, gtid string) string {
+	words := []string{"resilver", "restore"}
+	if backupID != "" {
+		words = append(words, backupID)
+	}
+	return quote.Shell(slices.Concat(words, []string{"--to", "/var/tmp/restore", "--serve"}, s.flagWords(), []string{"--before", gtid})...)
 }
 
 // loadBackupConfig returns the configuration file's settings, with the flags applied. The default file is not needed with

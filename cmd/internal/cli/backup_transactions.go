@@ -21,9 +21,10 @@ import (
 )
 
 const backupTransactionsHelp = `List the transactions in the binary log archive around a time or a GTID, to find
-the one before which to restore. The default is around the last one. It shows
-the changed tables, and the keywords and objects of DDL, but never values. It
-needs no sidecar. --time takes the same times as "resilver restore".
+the one to undo, or before which to restore. The default is around the last one.
+It shows the changed tables, the number of rows, and the keywords and objects of
+DDL, but never values. It needs no sidecar. --time takes the same times as
+"resilver restore".
 
 --match keeps the transactions whose description contains a text, in any letter
 case. Without --time, --gtid and --around, it searches the timeline backwards,
@@ -57,7 +58,7 @@ type transactionsOutput struct {
 	From     state.Stamp `json:"from"`
 	Until    state.Stamp `json:"until"`
 	pickedTransactions
-	RestoreCommand string `json:"restore_command,omitempty"`
+	suggestedCommands
 }
 
 func (a *app) backupTransactionsCommand() *cobra.Command {
@@ -85,7 +86,7 @@ func (a *app) backupTransactionsCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return withIdentityHint(s.run(c.Context(), cfg, ref))
+			return s.run(c.Context(), cfg, ref)
 		},
 	}
 	s.source.addFlags(c)
@@ -95,7 +96,7 @@ func (a *app) backupTransactionsCommand() *cobra.Command {
 	addDurationFlag(c, &s.around, "around", 5*time.Minute, "how far to look in both directions")
 	f.StringVar(&s.match, "match", "", "keep those whose description contains this text, such as DROP or shop.orders")
 	f.IntVar(&s.limit, "limit", 50, "the most transactions to show")
-	f.StringVar(&s.source.identity, "identity", "", "age identity file, instead of backup.age.identity_file")
+	addIdentityFlag(c, &s.source.identity)
 	return c
 }
 
@@ -137,7 +138,7 @@ func (s *transactionSearch) run(ctx context.Context, cfg *config.Config, ref str
 	})
 	if damage != nil && (!errors.Is(damage, backup.ErrDamaged) || ctx.Err() != nil) {
 		if len(printer.shown) > 0 {
-			s.printRestoreCommand(s.restoreCommand(printer.shown), printer.shown[0])
+			s.printCommands(s.suggestCommands(printer.shown), printer.shown[0])
 		}
 		if ctx.Err() != nil && !errors.Is(damage, backup.ErrDamaged) {
 			return errors.New("interrupted; older transactions were not searched")
@@ -149,7 +150,7 @@ func (s *transactionSearch) run(ctx context.Context, cfg *config.Config, ref str
 	if printsAtOnce {
 		out.Transactions, out.LeftOut, out.LeftOutDDL = printer.shown, printer.hidden, 0
 	}
-	out.RestoreCommand = s.restoreCommand(out.Transactions)
+	out.suggestedCommands = s.suggestCommands(out.Transactions)
 	if s.wantsJSON() {
 		return errors.Join(damage, t.Damage, s.printJSON(out))
 	}
@@ -210,7 +211,7 @@ func (s *transactionSearch) scan(ctx context.Context, from, until time.Time, pro
 			reached = reached || isTarget || !s.target.Time.IsZero() && !committed.Before(s.target.Time)
 			if !committed.Before(from) && !committed.After(until) && strings.Contains(strings.ToLower(strings.Join(t.Descriptions, ", ")), match) {
 				matches = append(matches, listedTransaction{GTID: t.GTID.String(), Committed: state.StampOf(committed), Bytes: t.Bytes,
-					Descriptions: t.Descriptions, DDL: t.DDL, isTarget: isTarget, afterCentre: reached})
+					Rows: t.Rows, Descriptions: t.Descriptions, DDL: t.DDL, isTarget: isTarget, afterCentre: reached})
 			}
 		}
 		return matches, err
@@ -228,32 +229,31 @@ func (s *transactionSearch) scan(ctx context.Context, from, until time.Time, pro
 	})
 }
 
-// restoreCommand returns the command that restores to just before one of the listed transactions. It has the word GTID
-// unless it is clear which.
-func (s *transactionSearch) restoreCommand(list []listedTransaction) string {
+// suggestedCommands are those for one of the listed transactions. They have the word GTID unless it is clear which.
+type suggestedCommands struct {
+	Restore string `json:"restore_command,omitempty"`
+	Undo    string `json:"undo_command,omitempty"` // empty if none has only row changes
+}
+
+func (s *transactionSearch) suggestCommands(list []listedTransaction) (commands suggestedCommands) {
 	if len(list) == 0 {
-		return ""
+		return commands
 	}
 	gtid := beforeText(s.target)
 	if gtid == "" && len(list) == 1 {
 		gtid = list[0].GTID
 	}
+	backupID := s.selectingBackup(list)
+	commands.Restore = s.source.restoreBeforeCommand(backupID, cmp.Or(gtid, "GTID"))
 
-	words := []string{"resilver", "restore"}
-	if id := s.selectingBackup(list); id != "" {
-		words = append(words, id)
-	}
-	words = append(words, "--to", "/var/tmp/restore", "--serve")
-	if s.source.configFile != defaultConfig {
-		words = append(words, "--config", s.source.configFile)
-	}
-	for _, flag := range [][]string{{"--from", s.source.from}, {"--s3-endpoint", s.source.s3.Endpoint}, {"--s3-region", s.source.s3.Region},
-		{"--s3-ca-file", s.source.s3.CAFile}, {"--identity", s.source.identity}} {
-		if flag[1] != "" {
-			words = append(words, flag...)
+	if slices.ContainsFunc(list, func(t listedTransaction) bool { return t.Rows != nil && !t.DDL && cmp.Or(gtid, t.GTID) == t.GTID }) {
+		words := append([]string{"resilver", "backup", "undo"}, s.source.flagWords()...)
+		if backupID != "" {
+			words = append(words, "--backup", backupID)
 		}
+		commands.Undo = quote.Shell(append(words, cmp.Or(gtid, "GTID"))...) + " > undo.sql"
 	}
-	return quote.Shell(append(words, "--before", cmp.Or(gtid, "GTID"))...)
+	return commands
 }
 
 // selectingBackup returns the ID of a backup that precedes the list, if a restore needs that to find the timeline.
@@ -306,20 +306,23 @@ func (s *transactionSearch) print(out transactionsOutput, endedEarly bool) {
 		s.printf("Earlier timelines were not searched. To search one, add the ID of one of its backups from `resilver backup list`.\n")
 	}
 	if len(out.Transactions) > 0 {
-		s.printRestoreCommand(out.RestoreCommand, out.Transactions[0])
+		s.printCommands(out.suggestedCommands, out.Transactions[0])
 	}
 }
 
-// printRestoreCommand prints the command, and warns if no backup precedes the oldest transaction of the list. It does not look
+// printCommands prints the commands, and warns if no backup precedes the oldest transaction of the list. It does not look
 // for the restorable window, which takes a listing of the whole timeline.
-func (s *transactionSearch) printRestoreCommand(command string, oldest listedTransaction) {
+func (s *transactionSearch) printCommands(commands suggestedCommands, oldest listedTransaction) {
 	switch backups := s.timeline.Backups(); {
 	case len(backups) == 0:
 		s.printf("\nThis timeline has no restorable window; see `resilver backup list`.\n")
 	case oldest.Committed.Before(backups[0].Taken.Truncate(time.Second)):
 		s.printf("\nThe restorable window begins only at %s.\n", timeText(backups[0].Taken.In(zoneOf(s.target))))
 	}
-	s.printf("\nTo get the data as it was just before a transaction:\n  %s\n", command)
+	s.printf("\nTo get the data as it was just before a transaction:\n  %s\n", commands.Restore)
+	if commands.Undo != "" {
+		s.printf("\nTo write SQL that undoes its row changes, and keeps later writes:\n  %s\n", commands.Undo)
+	}
 }
 
 func (s *transactionSearch) nothingFoundText() string {
@@ -335,11 +338,11 @@ func (s *transactionSearch) nothingFoundText() string {
 
 // rows returns the table of transactions. It marks the centre, and says where some are left out.
 func (s *transactionSearch) rows(out transactionsOutput) [][]string {
-	rows := [][]string{{"", "COMMITTED", "GTID", "SIZE", "CHANGES"}}
+	rows := [][]string{{"", "COMMITTED", "GTID", "SIZE", "ROWS", "CHANGES"}}
 	next, marked := 0, false
 	addGap := func(until int) {
 		if until > next {
-			rows = append(rows, []string{"", fmt.Sprintf("... %d more", until-next), "", "", ""})
+			rows = append(rows, []string{"", fmt.Sprintf("... %d more", until-next), "", "", "", ""})
 		}
 	}
 	for _, t := range out.Transactions {
@@ -348,7 +351,7 @@ func (s *transactionSearch) rows(out transactionsOutput) [][]string {
 		if !marked && (t.isTarget || t.afterCentre && s.target.Before.IsZero()) {
 			mark, marked = ">", true
 		}
-		rows = append(rows, []string{mark, t.Committed.In(zoneOf(s.target)).Format(zonedLayout), t.GTID, size.Text(t.Bytes), s.describe(t)})
+		rows = append(rows, []string{mark, t.Committed.In(zoneOf(s.target)).Format(zonedLayout), t.GTID, size.Text(t.Bytes), t.rowsText(), s.describe(t)})
 		next = t.index + 1
 	}
 	addGap(len(out.Transactions) + out.LeftOut)

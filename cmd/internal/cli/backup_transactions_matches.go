@@ -29,12 +29,12 @@ func (p *matchPrinter) add(t listedTransaction) {
 	committed := t.Committed.In(zoneOf(p.target)).Format(zonedLayout)
 	if len(p.shown) == 0 {
 		p.gtidWidth = len(t.GTID)
-		p.printf("\n%s\n", p.line(fmt.Sprintf("%-*s", len(committed), "COMMITTED"), "GTID", "SIZE", "CHANGES"))
+		p.printf("\n%s\n", p.line(fmt.Sprintf("%-*s", len(committed), "COMMITTED"), "GTID", "SIZE", "ROWS", "CHANGES"))
 	}
-	p.printf("%s\n", p.line(committed, t.GTID, size.Text(t.Bytes), quote.Line(p.describe(t))))
+	p.printf("%s\n", p.line(committed, t.GTID, size.Text(t.Bytes), t.rowsText(), quote.Line(p.describe(t))))
 	p.shown = append([]listedTransaction{t}, p.shown...)
 }
 
-func (p *matchPrinter) line(committed, gtid, bytes, changes string) string {
-	return strings.TrimRight(fmt.Sprintf("%s  %-*s  %-9s  %s", committed, p.gtidWidth, gtid, bytes, changes), " ")
+func (p *matchPrinter) line(committed, gtid, bytes, rows, changes string) string {
+	return strings.TrimRight(fmt.Sprintf("%s  %-*s  %-9s  %-7s  %s", committed, p.gtidWidth, gtid, bytes, rows, changes), " ")
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"slices"
+	"strconv"
 
 	"resilver/healing/backup"
 	"resilver/watchdog/gtidset"
@@ -14,6 +15,7 @@ type listedTransaction struct {
 	GTID         string      `json:"gtid"`
 	Committed    state.Stamp `json:"committed"`
 	Bytes        int64       `json:"bytes"`
+	Rows         *int64      `json:"rows"` // see binlog.Listed
 	Descriptions []string    `json:"changes"`
 	DDL          bool        `json:"ddl"`
 
@@ -26,6 +28,13 @@ type listedTransaction struct {
 func (t listedTransaction) target() backup.Target {
 	gtid, _ := gtidset.ParseGTID(t.GTID) // it was formatted from one
 	return backup.Target{Before: gtid}
+}
+
+func (t listedTransaction) rowsText() string {
+	if t.Rows == nil {
+		return "-"
+	}
+	return strconv.FormatInt(*t.Rows, 10)
 }
 
 // pickedTransactions is the choice of a transactionPicker.

@@ -51,6 +51,7 @@ func (a *app) backupCommand() *cobra.Command {
 	c.AddCommand(a.backupTestCommand())
 	c.AddCommand(a.backupListCommand())
 	c.AddCommand(a.backupTransactionsCommand())
+	c.AddCommand(a.backupUndoCommand())
 	return c
 }
 
@@ -65,8 +66,14 @@ shows the last result. Set backup.test_schedule to run tests on a schedule.`
 
 // backupTestCommand returns the command `resilver backup test`.
 func (a *app) backupTestCommand() *cobra.Command {
-	c := a.newOperationCommand("test", "Test a restore from the backup store and the binary log archive",
-		new(admin.RebuildRequest), (*admin.Client).TestRestore)
+	var req admin.RebuildRequest
+	var identityFile string
+	c := a.newOperationCommand("test", "Test a restore from the backup store and the binary log archive", &req, (*admin.Client).TestRestore)
+	addIdentityFlag(c, &identityFile)
+	c.PreRunE = func(*cobra.Command, []string) (err error) {
+		req.Identity, err = readIdentity(identityFile)
+		return err
+	}
 	c.GroupID = ""
 	c.Long = backupTestHelp
 	return c

@@ -69,6 +69,9 @@ func (a *app) restoreCommand() *cobra.Command {
 				return &usageError{errors.New("--cluster needs the ID of a backup from `resilver backup list`, --time or --before; the newest backup may already contain the mistake")}
 			case cluster:
 				req.Backup = ref
+				if req.Identity, err = readIdentity(flags.identity); err != nil {
+					return err
+				}
 				return a.restoreCluster(c.Context(), req, target, yes)
 			case yes || req.DryRun || len(req.Override) > 0:
 				return &usageError{errors.New("--plan, --yes and --override need --cluster")}
@@ -84,7 +87,6 @@ func (a *app) restoreCommand() *cobra.Command {
 	flags.addFlags(c)
 	f := c.Flags()
 	f.StringVar(&flags.to, "to", "", "empty or new directory to restore into")
-	f.StringVar(&flags.identity, "identity", "", "age identity file, instead of backup.age.identity_file")
 	f.StringVar(&flags.user, "user", "", "system user to own the data (default: mysqld's user, if run as root)")
 	f.BoolVar(&flags.serve, "serve", false, "run a temporary read-only mysqld on the directory until Ctrl-C")
 	f.StringVar(&flags.keys.File, "keyring", "", "MySQL keyring or MariaDB key file for encrypted tables (default: this node's)")
@@ -94,6 +96,7 @@ func (a *app) restoreCommand() *cobra.Command {
 
 	var directoryFlags []string
 	f.VisitAll(func(flag *pflag.Flag) { directoryFlags = append(directoryFlags, flag.Name) })
+	addIdentityFlag(c, &flags.identity)
 	f.String("time", "", `restore the transactions committed before this time, such as "2027-01-01 14:03", or "latest" for all archived ones`)
 	f.String("before", "", "restore the transactions that precede this GTID")
 	f.BoolVar(&cluster, "cluster", false, "take the whole cluster back to the backup, with this replica as its primary")

@@ -31,6 +31,9 @@ func (a *app) restoreCluster(ctx context.Context, req admin.RestoreRequest, targ
 		out = io.Discard
 	}
 	request := func(dryRun bool) (admin.RestorePlan, error) {
+		if !req.DryRun {
+			awaitYieldingLease(ctx, client, out)
+		}
 		ctx, cancel := context.WithTimeout(ctx, planTimeout)
 		defer cancel()
 		r := req
@@ -67,6 +70,29 @@ func (a *app) restoreCluster(ctx context.Context, req admin.RestoreRequest, targ
 		return err
 	}
 	return awaitRestoredNodes(ctx, client, out, plan)
+}
+
+// leaseWait is how long a restore waits for a backup or a test. That is ample for the first backup of a new, empty cluster,
+// which starts just when its operator wants to restore the lost one's.
+const leaseWait = 5 * time.Minute
+
+// awaitYieldingLease waits while a backup, a drill or a restore test holds the rebuild lease. The safety checks report any
+// other holder, and any error.
+func awaitYieldingLease(ctx context.Context, client *admin.Client, out io.Writer) {
+	var lastLine string
+	_ = retry.Until(ctx, leaseWait, followPollInterval, func() (bool, error) {
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+		defer cancel()
+		response, _ := client.Lease(ctx)
+		lease := response.Lease
+		if lease == nil || lease.Kind().Yielding() == state.YieldsNever {
+			return true, nil
+		}
+		if quote.Changed(&lastLine, lease.Holder+" "+lease.Kind().Activity()) {
+			safeFprintf(out, "%s; waiting for up to %s. `resilver cancel` on %s ends it.\n", lastLine, state.FormatDuration(leaseWait), lease.Holder)
+		}
+		return false, nil
+	})
 }
 
 // apiTarget converts a target, which may be nil, for the admin API.

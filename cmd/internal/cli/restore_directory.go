@@ -162,7 +162,7 @@ func (r *directoryRestore) unpack(ctx context.Context, b *backup.Backup, replay 
 		return err
 	}
 	if err := b.CheckReadable(ctx); err != nil {
-		return withOtherBackupHint(withIdentityHint(err))
+		return withOtherBackupHint(err)
 	}
 
 	if warning := b.SettingsWarning(); warning != "" {
@@ -217,13 +217,6 @@ func omittedRowsLines(incomplete, memory *model.EngineTables) (lines []string) {
 		lines = append(lines, "Empty, as after a restart: "+memory.String()+". To have such rows in later backups, "+memory.Conversion())
 	}
 	return lines
-}
-
-func withIdentityHint(err error) error {
-	if errors.Is(err, backup.ErrIdentity) {
-		return fmt.Errorf("%w, or pass such a file with --identity FILE", err)
-	}
-	return err
 }
 
 func withOtherBackupHint(err error) error {

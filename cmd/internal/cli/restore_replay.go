@@ -29,7 +29,7 @@ func (r *directoryRestore) restoreToTarget(ctx context.Context, cfg *config.Conf
 	}
 	plan, err := repo.PlanRecovery(ctx, req)
 	if err != nil {
-		return withDamagedArchiveHint(withIdentityHint(err))
+		return withDamagedArchiveHint(err)
 	}
 	r.sayPlan(plan)
 	ctx = store.OutlastOutages(ctx)
@@ -46,7 +46,7 @@ func (r *directoryRestore) restoreToTarget(ctx context.Context, cfg *config.Conf
 	err = r.unpack(ctx, plan.Backup.Backup, func(datadir string, m *backup.Manifest) (*restoredir.Replayed, error) {
 		replayed, err := r.replay(ctx, plan, server, datadir, m)
 		if err != nil {
-			return nil, replayError{withDamagedArchiveHint(withIdentityHint(r.withServerHint(err, server, m)))}
+			return nil, replayError{withDamagedArchiveHint(r.withServerHint(err, server, m))}
 		}
 		return replayed, nil
 	})

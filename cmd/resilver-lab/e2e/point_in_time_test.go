@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -21,11 +22,13 @@ import (
 	"resilver/watchdog/model"
 )
 
+var archiveSettings = map[string]string{"backup.archive_binlogs": "true", "backup.archive_interval": "2s", "backup.schedule": `"0 2 1 1 *"`}
+
 // upForPointInTime starts a cluster with the binary log archive, and waits for its first restorable window. It then creates
 // shop.orders with the rows 1 to 3, so that only the archive has them.
 func upForPointInTime(t *testing.T, o lab.Options, store string, set map[string]string) *restoreLab {
 	t.Helper()
-	settings := map[string]string{"backup.archive_binlogs": "true", "backup.archive_interval": "2s", "backup.schedule": `"0 2 1 1 *"`}
+	settings := maps.Clone(archiveSettings)
 	maps.Copy(settings, set)
 	began := time.Now()
 	c := upWithStore(t, o, store, settings)
@@ -149,21 +152,53 @@ func pointInTimeRestore(t *testing.T, engine string) {
 	c.requireOrderIDs(t, "1,2,3,4,6", c.Nodes...)
 }
 
-// TestPointInTimeRestoreOntoNewMachines restores the end of a lost cluster's archive into a cluster with a timeline of its own.
+// TestPointInTimeRestoreOntoNewMachines restores the end of a lost cluster's encrypted archive into a new cluster.
 func TestPointInTimeRestoreOntoNewMachines(t *testing.T) { onEngines(t, pointInTimeOntoNewMachines) }
 
 func pointInTimeOntoNewMachines(t *testing.T, engine string) {
-	lost := upForPointInTime(t, lab.Options{Engine: engine}, t.TempDir(), nil)
+	identity, err := age.GenerateHybridIdentity()
+	must(t, err)
+	identityFile := filepath.Join(t.TempDir(), "identity")
+	must(t, os.WriteFile(identityFile, []byte(identity.String()+"\n"), 0o600))
+	settings := map[string]string{"backup.age.recipients": "[" + identity.Recipient().String() + "]"}
+
+	lost := upForPointInTime(t, lab.Options{Engine: engine, DataMB: 1}, t.TempDir(), settings)
 	lost.commitAlone(t, "INSERT INTO shop.orders VALUES (4)")
-	id := lost.awaitWindowAfter(t, time.Time{}).Backups()[0].ID
+	lost.awaitWindowAfter(t, time.Time{})
 	must(t, lost.Stop(t.Context()))
 
-	c := upForPointInTime(t, lab.Options{Engine: engine}, lost.store, nil)
-	requireResult(t, c.Node(3), 2, []string{"add the ID of a backup of the right one"}, "restore", "--cluster", "--time", "latest", "--yes")
+	// The operator is at work while the new cluster takes its first backup.
+	maps.Copy(settings, archiveSettings)
+	c := upWithStore(t, lab.Options{Engine: engine, DataMB: 1}, lost.store, settings)
+	db3 := c.Node(3)
+	must(t, lab.WaitFor(t.Context(), 3*time.Minute, "the first backup to begin", func(ctx context.Context) (bool, string) {
+		history, err := db3.RebuildHistory(ctx)
+		return len(history) > 0, fmt.Sprint(err)
+	}))
+	_, listing := runResilver(t, db3, "backup", "list", "--config", db3.Config)
+	t.Log(listing)
+	_, printed, found := strings.Cut(listing, "run on a replica:\n  resilver ")
+	if !found {
+		t.Fatal("the listing has no command that restores the lost cluster")
+	}
+
+	command := append(strings.Fields(printed), "--yes")
+	requireResult(t, db3, 1, []string{"--identity FILE"}, append(command, "--plan")...)
 	began := time.Now()
-	requireResult(t, c.Node(3), 0, []string{"another cluster with the same name"}, "restore", id, "--cluster", "--time", "latest", "--yes")
+	requireResult(t, db3, 0, []string{"another cluster with the same name"}, append(command, "--identity", identityFile)...)
 	c.requireOrderIDs(t, "1,2,3,4", c.Nodes...)
 	c.awaitWindowAfter(t, began)
+
+	db2 := c.Node(2)
+	requireResult(t, db2, 2, []string{"add the ID of a backup of the right one"}, "restore", "--cluster", "--time", "latest", "--plan")
+	requireResult(t, db2, 0, nil, "backup", "test", "--follow", "--identity", identityFile)
+	for _, n := range []*lab.Node{db2, db3} {
+		requireResult(t, n, 3, nil, "backup", "test", "--follow") // the sidecar has not kept the identity
+	}
+	grep := exec.CommandContext(t.Context(), "grep", "-rlF", "--devices=skip", "-f", identityFile, filepath.Dir(db2.SidecarLog()), filepath.Dir(db3.SidecarLog()))
+	if files, _ := grep.CombinedOutput(); len(files) > 0 {
+		t.Errorf("the identity is in %s", files)
+	}
 }
 
 // TestRestoreTest runs restore tests that pass, fail, are cancelled and are killed, all in observe mode.
@@ -282,7 +317,7 @@ func restoreTestNeedsKeys(t *testing.T, engine string) {
 		map[string]string{"backup.age.recipients": "[" + identity.Recipient().String() + "]"})
 	maker := c.awaitWindowAfter(t, time.Time{}).Backups()[0].Node
 
-	requireResult(t, c.Node(2), 3, []string{"not tested", "backup.age.identity_file"}, "backup", "test", "--follow")
+	requireResult(t, c.Node(2), 3, []string{"not tested", "--identity FILE"}, "backup", "test", "--follow")
 	awaitStatusText := func(want string) {
 		t.Helper()
 		must(t, lab.WaitFor(t.Context(), 3*time.Minute, "the status to say "+want, func(context.Context) (bool, string) {
@@ -290,7 +325,7 @@ func restoreTestNeedsKeys(t *testing.T, engine string) {
 			return strings.Contains(said, want), said
 		}))
 	}
-	awaitStatusText("db2, db3: cannot decrypt")
+	awaitStatusText("db2, db3: the age identity is kept elsewhere")
 	requireResult(t, c.Node(1), 0, []string{"not tested"}, "status")
 
 	identityFile := filepath.Join(t.TempDir(), "identity")
