@@ -28,8 +28,9 @@ tables' definitions from the local mysqld, but needs no sidecar.
 "resilver backup transactions" finds the GTIDs.
 
 The SQL is one transaction. It never overwrites a row that has changed since,
-and prints such rows as conflicts. Running it twice does no harm. A summary on
-standard error has the tables, the counts and the present conflicts.
+and prints such rows as conflicts. A second run changes nothing that the first
+has put back. A summary on standard error has the tables, the counts and the
+present conflicts.
 
 It refuses if the result could be wrong, as for DDL, statement-based logs,
 triggers and cascades, and then prints the restore to use instead. The rows wait
@@ -167,7 +168,8 @@ func openLocalServer(cfg config.MySQL) (_ *mysql.Server, err error) {
 }
 
 func (u *undoRun) write(ctx context.Context, timeline *backup.Timeline, server *mysql.Server, node string) error {
-	plan, err := undo.New(ctx, undo.Options{GTIDs: u.gtids, Server: server, TempDir: cmp.Or(u.getenv("TMPDIR"), "/var/tmp"), Progress: u.showProgress})
+	plan, err := undo.New(ctx, undo.Options{GTIDs: u.gtids, Archived: timeline.Last.After, Server: server,
+		TempDir: cmp.Or(u.getenv("TMPDIR"), "/var/tmp"), Progress: u.showProgress})
 	if err != nil {
 		return err
 	}
@@ -184,7 +186,7 @@ func (u *undoRun) write(ctx context.Context, timeline *backup.Timeline, server *
 		return err
 	}
 
-	summary, err := plan.Finish(ctx, timeline.Last.After)
+	summary, err := plan.Finish(ctx)
 	if err == nil {
 		err = plan.WriteSQL(ctx, u.Stdout)
 	}
@@ -242,6 +244,6 @@ func printUndoSummary(w io.Writer, summary undo.Summary, node string) {
 		safeFprintf(w, "  and %d more; the SQL prints them all\n", more)
 	}
 	if summary.AllOrNothing {
-		safeFprintf(w, "Rows have taken over each other's primary keys, so the SQL changes nothing unless it can undo all of them.\n")
+		safeFprintf(w, "Keys were changed in several steps, so the SQL changes nothing unless it can undo every one.\n")
 	}
 }

@@ -1,10 +1,9 @@
 // Package undo writes SQL that reverses committed transactions, for `resilver backup undo`. It reads their row changes from
 // binary logs, and the tables' definitions from a server. It changes no server: an operator runs the SQL on the primary.
 //
-// The SQL reverses each row change with one statement, newest first, which is an order that satisfies the keys. A
+// The SQL reverses the changes of each row with one statement, newest first, which is an order that satisfies the keys. A
 // statement matches the whole row, and skips one that a key forbids. Afterwards the SQL checks that the row is as it was
-// before the transactions; if it is not, that is a conflict. The changes of one row form a chain, in which each is reversed
-// only if the next was.
+// before the transactions; if it is not, that is a conflict.
 //
 // Memory does not grow with the number of rows: they wait in a temporary file (spool.go), and so does what is known about
 // them (diskmap.go).

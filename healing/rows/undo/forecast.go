@@ -3,7 +3,6 @@ package undo
 import (
 	"cmp"
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -27,7 +26,7 @@ type Summary struct {
 type TableSummary struct {
 	Table         model.TableName
 	Transactional bool
-	// Inserted, Updated and Deleted count the changes that the transactions have made.
+	// Inserted, Updated and Deleted count what the transactions have done to the rows.
 	Inserted, Updated, Deleted int
 	// AsBefore and Conflicts count rows that the SQL will leave alone.
 	AsBefore, Conflicts int
@@ -78,7 +77,7 @@ const (
 type forecaster struct {
 	*Plan
 	builder
-	// known has the change in the number of rows with some values, and the row that the last step of a chain has left.
+	// known has the change in the number of rows with some values, and marks the parents that cannot be put back.
 	known *diskMap
 
 	steps     []forecastStep
@@ -86,11 +85,11 @@ type forecaster struct {
 	bytes     int // of the steps' rows and questions
 }
 
-// forecastStep is a change whose questions have not been answered yet. Its numbers are indexes of questions.
+// forecastStep is a change whose questions have not been answered yet. isReversed is an index of questions.
 type forecastStep struct {
 	*change
-	isCurrent, isReversed int
-	needs                 []need
+	isReversed int
+	needs      []need
 }
 
 // need is a condition on the number of rows that have some values.
@@ -105,7 +104,7 @@ type need struct {
 func (p *Plan) forecast(ctx context.Context) (err error) {
 	keysPerChange := 0
 	for _, t := range p.tables {
-		keysPerChange = max(keysPerChange, 1+2*len(t.countedColumns()))
+		keysPerChange = max(keysPerChange, 2+2*len(t.keyColumns())+len(t.children))
 	}
 	known, err := newDiskMap(p.opts.TempDir, int64(keysPerChange)*p.spool.count)
 	if err != nil {
@@ -117,9 +116,11 @@ func (p *Plan) forecast(ctx context.Context) (err error) {
 	f.builder = builder{maxPacket: p.server.maxPacket, setVariable: func(statement string) error { return p.inspector.SetVariable(ctx, statement) }}
 	script := builder{maxPacket: p.server.maxPacket, setVariable: func(string) error { return nil }}
 
-	progress := p.progress("Comparing with the current rows")
-	err = p.spool.backward(p.tables, func(c *change) error {
-		progress()
+	err = p.steps("Comparing with the current rows", func(c *change) error {
+		if trigger := c.table.Triggers[c.inverse()]; trigger != "" {
+			return refuse(Trigger, "the undo would fire the %s trigger %s on %s", c.inverse(), trigger, c.table)
+		}
+		c.table.summary.count(c)
 		script.step(c)
 		if refusal, ok := errors.AsType[*Refusal](script.err); ok {
 			return refuse(refusal.Reason, "%s: %s", c.label(), refusal.Text)
@@ -136,17 +137,6 @@ func (p *Plan) forecast(ctx context.Context) (err error) {
 	return f.flush(ctx)
 }
 
-// countedColumns returns the lists of columns whose values a need may concern.
-func (t *table) countedColumns() [][]int {
-	lists := slices.Clone(t.uniqueKeys)
-	for _, key := range slices.Concat(t.parents, t.children) {
-		if !slices.ContainsFunc(lists, func(list []int) bool { return slices.Equal(list, key.own) }) {
-			lists = append(lists, key.own)
-		}
-	}
-	return lists
-}
-
 // valuesIn returns the digest of values in the named columns of a table.
 func valuesIn(table model.TableName, names []string, values row) digest {
 	return digestOf(quoteTable(table)+strings.ToLower(strings.Join(names, "\x00")), values)
@@ -158,19 +148,30 @@ func (f *forecaster) ask(question string) int {
 	return len(f.questions) - 1
 }
 
+const causeChanged = "it has been changed or deleted since"
+
+// wholeRow returns the digest of all that SQL can write to a row.
+func (t *table) wholeRow(r row) digest {
+	var written row
+	for i, column := range t.Columns {
+		if !column.Generated {
+			written = append(written, r[i])
+		}
+	}
+	return valuesIn(t.TableName, nil, written)
+}
+
 // add asks the questions about a change.
 func (f *forecaster) add(c *change) {
 	t, s := c.table, forecastStep{change: c}
-	if !c.hasLater && c.after != nil {
-		s.isCurrent = f.ask("EXISTS (SELECT 1 FROM " + quoteTable(t.TableName) + " WHERE " + f.match(t, c.after, false) + ")")
-	}
-	if !c.hasEarlier {
-		s.isReversed = f.ask(f.isReversed(c, ""))
-	}
+	s.isReversed = f.ask(f.isReversed(c, ""))
 	count := func(from string, values digest, wantsRow bool, cause string) {
 		s.needs = append(s.needs, need{f.ask("(SELECT COUNT(*) " + from + ")"), values, wantsRow, cause})
 	}
 
+	if c.after != nil {
+		count("FROM "+quoteTable(t.TableName)+" WHERE "+f.match(t, c.after, false), t.wholeRow(c.after), true, causeChanged)
+	}
 	for _, key := range t.uniqueKeys {
 		if names := t.namesOf(key); c.changes(key) && c.before.has(key) {
 			from := "FROM " + quoteTable(t.TableName) + " WHERE " + f.lookup(names, t, key, c.before)
@@ -223,26 +224,17 @@ func (f *forecaster) flush(ctx context.Context) error {
 
 // play finds the outcome of one step.
 func (f *forecaster) play(s forecastStep, answers []int) {
-	cause := f.obstacle(s, answers)
 	t := s.table
-	if cause == "" {
-		for _, columns := range t.countedColumns() {
-			if s.changes(columns) {
-				f.countRow(t, columns, s.after, -1)
-				f.countRow(t, columns, s.before, +1)
-			}
-		}
-	}
-
-	switch {
-	case s.hasEarlier && cause == "":
-		f.known.swap(s.chainDigest(), fingerprint(s.before))
-	case s.hasEarlier:
-		f.known.swap(s.chainDigest(), 0)
+	switch cause := f.obstacle(s, answers); {
 	case cause == "":
+		f.countRow(s.change, s.after, -1)
+		f.countRow(s.change, s.before, +1)
 	case answers[s.isReversed] != 0:
 		t.summary.AsBefore++
 	default:
+		for _, values := range s.restoredReferences() {
+			f.known.swap(notRestored(values), 1)
+		}
 		t.summary.Conflicts++
 		if len(f.summary.Conflicts) < maxListedConflicts {
 			f.summary.Conflicts = append(f.summary.Conflicts, Conflict{s.label(), cause})
@@ -250,34 +242,33 @@ func (f *forecaster) play(s forecastStep, answers []int) {
 	}
 }
 
+func notRestored(values digest) digest { return digestOf(string(values[:]), nil) }
+
 // obstacle returns why the step would change nothing, or "".
 func (f *forecaster) obstacle(s forecastStep, answers []int) string {
-	const changed = "it has been changed or deleted since"
-	switch {
-	case s.hasLater && f.known.get(s.chainDigest()) != fingerprint(s.after):
-		return changed + ", or a later change of it cannot be undone"
-	case !s.hasLater && s.after != nil && answers[s.isCurrent] == 0:
-		return changed
+	if s.overwritten {
+		return causeChanged
 	}
-
 	for _, n := range s.needs {
 		if hasRow := int64(answers[n.question])+f.known.get(n.values) > 0; hasRow != n.wantsRow {
 			return n.cause
 		}
 	}
+	if slices.ContainsFunc(s.parentReferences(), func(values digest) bool { return f.known.get(notRestored(values)) != 0 }) {
+		return "its parent row cannot be put back"
+	}
 	return ""
 }
 
-func (f *forecaster) countRow(t *table, columns []int, r row, n int64) {
-	if r.has(columns) {
-		f.known.add(valuesIn(t.TableName, t.namesOf(columns), r.pick(columns)), n)
+// countRow notes that the step adds n rows like r, which may be nil.
+func (f *forecaster) countRow(step *change, r row, n int64) {
+	t := step.table
+	if r != nil && f.summary.AllOrNothing { // otherwise a row has only one step
+		f.known.add(t.wholeRow(r), n)
 	}
-}
-
-func (l links) chainDigest() digest { return digestOf(fmt.Sprint(l.chain), nil) }
-
-// fingerprint stands for a row, or for its absence. It is never 0.
-func fingerprint(r row) int64 {
-	sum := digestOf("", r)
-	return int64(binary.LittleEndian.Uint64(sum[:])>>1) | 1
+	for _, columns := range t.keyColumns() {
+		if step.changes(columns) && r.has(columns) {
+			f.known.add(valuesIn(t.TableName, t.namesOf(columns), r.pick(columns)), n)
+		}
+	}
 }

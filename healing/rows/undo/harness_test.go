@@ -146,14 +146,14 @@ func (s server) mistake(statements ...string) mistake {
 
 // plan writes the SQL that undoes a mistake. The server's binary logs stand in for the archive.
 func (s server) plan(m mistake, script io.Writer) (Summary, error) {
-	p, err := New(s.Context(), Options{GTIDs: m.gtids, Server: s.sql, TempDir: s.TempDir(), Progress: func(string, int64, int64) {}})
+	p, err := New(s.Context(), Options{GTIDs: m.gtids, Archived: s.executed(), Server: s.sql, TempDir: s.TempDir(), Progress: func(string, int64, int64) {}})
 	must(s.T, err)
 	defer p.Close()
 
 	if err := p.readServerLogs(s.Context(), m.since); err != nil {
 		return Summary{}, err
 	}
-	summary, err := p.Finish(s.Context(), s.executed())
+	summary, err := p.Finish(s.Context())
 	if err != nil {
 		return summary, err
 	}

@@ -8,18 +8,22 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/mysql"
 	"resilver/watchdog/mysql/binlog"
 	"resilver/watchdog/mysql/rowlog"
+	"resilver/watchdog/sys/retry"
 )
 
 // Options configures a [Plan]. All fields are required.
 type Options struct {
 	GTIDs []gtidset.GTID
-	// Server has applied those transactions. It may be a replica.
+	// Archived is the GTID set at the end of the last log that the plan is to read.
+	Archived gtidset.Set
+	// Server may be a replica. It must have applied Archived, and its binary logs must have what follows that.
 	Server  *mysql.Server
 	TempDir string
 	// Progress is called often. total is 0 while it is unknown.
@@ -61,14 +65,11 @@ type serverSettings struct {
 // New returns an empty plan, which the caller must close.
 func New(ctx context.Context, opts Options) (_ *Plan, err error) {
 	p := &Plan{opts: opts, byName: map[model.TableName]*table{}, unread: slices.Clone(opts.GTIDs)}
-	executed, err := p.executed(ctx)
-	if err != nil {
+	if err := retry.Until(ctx, catchUpTimeout, 200*time.Millisecond, func() (bool, error) {
+		err := p.checkServer(ctx)
+		return err == nil, err
+	}); err != nil {
 		return nil, err
-	}
-	for _, gtid := range opts.GTIDs {
-		if !executed.HasReached(gtid) {
-			return nil, fmt.Errorf("%w: it has not applied %s", ErrServerLacks, gtid)
-		}
 	}
 
 	if p.inspector, err = opts.Server.Inspect(ctx); err != nil {
@@ -90,12 +91,27 @@ func (p *Plan) Close() {
 	_ = p.spool.file.Close() // it has no name
 }
 
-func (p *Plan) executed(ctx context.Context) (gtidset.Set, error) {
+// catchUpTimeout is how long a replica may take to reach the end of the archive.
+const catchUpTimeout = 5 * time.Second
+
+// checkServer fails if the server may lack a trigger or a foreign key that the primary has.
+func (p *Plan) checkServer(ctx context.Context) error {
 	text, err := p.opts.Server.ExecutedGTIDs(ctx)
 	if err != nil {
-		return gtidset.Set{}, err
+		return err
 	}
-	return gtidset.Parse(text)
+	executed, err := gtidset.Parse(text)
+	if err != nil {
+		return err
+	}
+
+	if !executed.Reaches(p.opts.Archived) {
+		return fmt.Errorf("%w: it has not applied all that is archived", ErrServerLacks)
+	}
+	if obs := p.opts.Server.Observe(ctx); !obs.Writable() && obs.Source() != nil && obs.Source().Filters != "" {
+		return fmt.Errorf("%w: it has replication filters", ErrServerLacks)
+	}
+	return nil
 }
 
 func (p *Plan) readSettings(ctx context.Context) error {
@@ -188,10 +204,6 @@ func (p *Plan) store(c *change) error {
 	if c.isEmpty() {
 		return nil
 	}
-	if trigger := c.table.Triggers[c.inverse()]; trigger != "" {
-		return refuse(Trigger, "the undo would fire the %s trigger %s on %s", c.inverse(), trigger, c.table)
-	}
-	c.table.summary.count(c)
 	return p.spool.add(c)
 }
 
@@ -237,9 +249,8 @@ func (p *Plan) addTable(ctx context.Context, name model.TableName) (*table, erro
 	return t, nil
 }
 
-// Finish ends the reading, and compares the rows with the server's. read is the GTID set at the end of the last log. The
-// server's own binary logs must have what follows that.
-func (p *Plan) Finish(ctx context.Context, read gtidset.Set) (Summary, error) {
+// Finish ends the reading, and compares the rows with the server's.
+func (p *Plan) Finish(ctx context.Context) (Summary, error) {
 	if len(p.unread) > 0 {
 		return Summary{}, fmt.Errorf("there is no transaction %s", p.unread[0])
 	}
@@ -249,10 +260,11 @@ func (p *Plan) Finish(ctx context.Context, read gtidset.Set) (Summary, error) {
 	if p.spool.count == 0 {
 		return Summary{}, errors.New("there is nothing to undo: no row was changed")
 	}
-	if err := p.readServerLogs(ctx, read); err != nil {
+	if err := p.readServerLogs(ctx, p.opts.Archived); err != nil {
 		return Summary{}, err
 	}
 
+	p.markRelatedTables()
 	if err := p.link(ctx); err != nil {
 		return Summary{}, err
 	}
@@ -263,6 +275,21 @@ func (p *Plan) Finish(ctx context.Context, read gtidset.Set) (Summary, error) {
 	return p.summary, err
 }
 
+// markRelatedTables sets isUndone in the foreign keys.
+func (p *Plan) markRelatedTables() {
+	isUndone := func(name model.TableName) bool {
+		return slices.ContainsFunc(p.tables, func(t *table) bool { return t.TableName == name })
+	}
+	for _, t := range p.tables {
+		for i, key := range t.parents {
+			t.parents[i].isUndone = isUndone(key.Parent)
+		}
+		for i, key := range t.children {
+			t.children[i].isUndone = isUndone(key.Child)
+		}
+	}
+}
+
 // checkEngines returns a refusal if the SQL needs a transaction that an engine cannot take part in.
 func (p *Plan) checkEngines() error {
 	i := slices.IndexFunc(p.tables, func(t *table) bool { return !t.summary.Transactional })
@@ -271,7 +298,7 @@ func (p *Plan) checkEngines() error {
 	case i < 0:
 		return nil
 	case p.summary.AllOrNothing:
-		return refuse(Unsupported, "rows have taken over each other's primary keys, which takes a transaction to undo, and %s has the engine %s",
+		return refuse(Unsupported, "keys were changed in several steps, which takes a transaction to undo, and %s has the engine %s",
 			p.tables[i], p.tables[i].Engine)
 	case isMixed && !p.server.isMariaDB:
 		return refuse(Unsupported, "MySQL cannot change %s (%s) and InnoDB tables in one transaction; undo the GTIDs one at a time, newest first",

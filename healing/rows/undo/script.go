@@ -3,6 +3,7 @@ package undo
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -18,9 +19,9 @@ const rowsPerReport = 100
 
 // reportConflicts prints and counts the labels in @rows, each of which ends with a semicolon.
 const reportConflicts = "SELECT @rows AS `Not undone` FROM DUAL WHERE @rows <> '';\n" +
-	"SET @conflicts = @conflicts + LENGTH(@rows) - LENGTH(REPLACE(@rows, ';', '')), @rows = '';\n"
+	"SET @conflicts = @conflicts + LENGTH(@rows) - LENGTH(REPLACE(@rows, ';', '')), @rows = ''"
 
-// WriteSQL writes the SQL for the command-line client. It is one transaction, so a truncated file changes nothing.
+// WriteSQL writes the SQL for the command-line client. It is one transaction, so a truncated file changes no InnoDB table.
 func (p *Plan) WriteSQL(ctx context.Context, w io.Writer) error {
 	out := bufio.NewWriterSize(w, 64<<10)
 	write := func(statement string) error {
@@ -32,27 +33,23 @@ func (p *Plan) WriteSQL(ctx context.Context, w io.Writer) error {
 	p.writeHeader(out)
 
 	rows := 0
-	progress := p.progress("Writing the SQL")
-	err := p.spool.backward(p.tables, func(c *change) error {
-		progress()
+	err := p.steps("Writing the SQL", func(c *change) error {
 		b.variables = 0
-		reverse, check := b.step(c)
+		step := b.step(c)
 		if b.err != nil {
 			return b.err
 		}
-		if err := write(reverse + ";\n" + check); err != nil || c.hasEarlier {
-			return err
-		}
 		if rows++; rows%rowsPerReport == 0 {
-			_, _ = out.WriteString(reportConflicts)
+			step += ";\n" + reportConflicts
 		}
-		return ctx.Err()
+		return errors.Join(write(step), ctx.Err())
 	})
 	if err != nil {
+		_ = out.Flush() // the output ends with a whole statement
 		return err
 	}
 
-	_, _ = out.WriteString(reportConflicts + p.footer(rows))
+	_ = write(reportConflicts + ";\n" + p.footer(rows))
 	return out.Flush()
 }
 
@@ -78,33 +75,57 @@ SET SESSION time_zone = '+00:00', foreign_key_checks = 1, unique_checks = 1, sql
 		_, _ = out.WriteString("SET SESSION innodb_snapshot_isolation = OFF;\n")
 	}
 	_, _ = out.WriteString(`SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ;
-SET @undone = 0, @conflicts = 0, @rows = '';
+SET @undone = 0, @conflicts = 0, @rows = '', @parents = '';
 START TRANSACTION;
+SAVEPOINT whole;
 `)
 }
 
+// footer ends the transaction. A deadlock rolls it back, and the client may go on in another one, without the savepoint.
 func (p *Plan) footer(rows int) string {
-	result := fmt.Sprintf("CONCAT('Undone: ', @undone, '. Already as before: ', %d - @undone - @conflicts, '. Conflicts: ', @conflicts, '.')", rows)
-	end := "COMMIT;\n"
+	incomplete := ""
 	if p.summary.AllOrNothing {
-		result = fmt.Sprintf("IF(@undone = %d, %s, 'Nothing was changed: not every row can be undone, or that was done before.')", rows, result)
-		end = fmt.Sprintf("SET @end = IF(@undone = %d, 'COMMIT', 'ROLLBACK');\nPREPARE finish FROM @end;\nEXECUTE finish;\n", rows)
+		incomplete = fmt.Sprintf(" WHEN @undone < %d THEN 'Nothing was changed: not every row can be undone, or that was done before.'", rows)
 	}
-	return end + "SELECT " + result + " AS Result;\nSET SESSION autocommit = 1;\n"
+	return fmt.Sprintf(`RELEASE SAVEPOINT whole;
+SET @failure = CASE WHEN @@error_count > 0 THEN 'The transaction has failed: run this again.'%s END;
+SET @end = IF(@failure IS NULL, 'COMMIT', 'ROLLBACK');
+PREPARE step FROM @end;
+EXECUTE step;
+SELECT COALESCE(@failure, CONCAT('Undone: ', @undone, '. Already as before: ', %d - @undone - @conflicts, '. Conflicts: ', @conflicts, '.')) AS Result;
+SET SESSION autocommit = 1`, incomplete, rows)
 }
 
-// step returns the statement that reverses a change, and the one that notes its outcome. With IGNORE, the server skips a
-// row that a unique key or a foreign key forbids.
-func (b *builder) step(c *change) (reverse, check string) {
-	t := c.table
-	chain := fmt.Sprintf("@row%d", c.chain)
+// step returns the statements that reverse a change and note the outcome. @parents lists the rows that other rows must not
+// be attached to; see [change.parentReferences].
+func (b *builder) step(c *change) string {
+	reverse := b.reverse(c)
+	if !c.table.summary.Transactional { // the client also runs a statement that is cut off, such as before its WHERE
+		reverse = "PREPARE step FROM " + quote.Literal(reverse) + ";\nEXECUTE step"
+	}
 
+	label := b.utf8([]byte(strings.ReplaceAll(c.label(), ";", ",") + "; "))
+	check := "SET @undone = @undone + (ROW_COUNT() > 0), @rows = CONCAT(@rows, IF(" + b.isReversed(c, shareLock) + ", '', " + label + "))"
+	if references := c.restoredReferences(); len(references) > 0 {
+		check += fmt.Sprintf(",\n  @parents = IF(%s, @parents, CONCAT(@parents, '%x'))", b.isReversed(c, shareLock), references)
+	}
+	return b.statement(reverse) + ";\n" + b.statement(check)
+}
+
+// reverse returns the statement that reverses a change. With IGNORE, the server skips a row that a unique key or a foreign
+// key forbids.
+func (b *builder) reverse(c *change) string {
+	if c.overwritten {
+		return "DO 0"
+	}
+
+	t := c.table
 	var conditions []string
 	if c.after != nil {
 		conditions = append([]string{b.match(t, c.after, false)}, b.noCascades(c)...)
 	}
-	if c.hasLater {
-		conditions = append(conditions, chain)
+	for _, values := range c.parentReferences() {
+		conditions = append(conditions, fmt.Sprintf("LOCATE('%x', @parents) = 0", values))
 	}
 	where := " WHERE " + strings.Join(conditions, " AND ")
 
@@ -112,24 +133,17 @@ func (b *builder) step(c *change) (reverse, check string) {
 	insert := "INSERT IGNORE INTO " + quoteTable(t.TableName) + " (" + strings.Join(names, ", ") + ") "
 	switch {
 	case c.before == nil:
-		reverse = "DELETE IGNORE FROM " + quoteTable(t.TableName) + where
-	case c.after == nil && c.hasLater:
-		reverse = insert + "SELECT " + strings.Join(values, ", ") + " FROM DUAL" + where
+		return "DELETE IGNORE FROM " + quoteTable(t.TableName) + where
+	case c.after == nil && len(conditions) > 0:
+		return insert + "SELECT " + strings.Join(values, ", ") + " FROM DUAL" + where
 	case c.after == nil:
-		reverse = insert + "VALUES (" + strings.Join(values, ", ") + ")"
-	default:
-		for i := range values {
-			values[i] = names[i] + " = " + values[i]
-		}
-		reverse = "UPDATE IGNORE " + quoteTable(t.TableName) + " SET " + strings.Join(values, ", ") + where
+		return insert + "VALUES (" + strings.Join(values, ", ") + ")"
 	}
 
-	check = "SET " + chain + " = ROW_COUNT() > 0"
-	if !c.hasEarlier {
-		label := b.utf8([]byte(strings.ReplaceAll(c.label(), ";", ",") + "; "))
-		check = "SET @undone = @undone + (ROW_COUNT() > 0), @rows = CONCAT(@rows, IF(" + b.isReversed(c, shareLock) + ", '', " + label + "))"
+	for i := range values {
+		values[i] = names[i] + " = " + values[i]
 	}
-	return b.statement(reverse), b.statement(check)
+	return "UPDATE IGNORE " + quoteTable(t.TableName) + " SET " + strings.Join(values, ", ") + where
 }
 
 // oldValues returns the columns that the reversal must set, with their values from before the change.

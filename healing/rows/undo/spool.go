@@ -20,7 +20,7 @@ type spool struct {
 
 const (
 	sizeBytes  = 4
-	linksBytes = 9
+	linksBytes = 3 + 3*8
 	// spoolBuffer is the size of one read or write.
 	spoolBuffer = 1 << 20
 )
@@ -121,8 +121,8 @@ func (s *spool) forward(tables []*table, visit func(c *change, offset int64) err
 	return nil
 }
 
-// backward calls visit with each change, newest first. It must follow forward.
-func (s *spool) backward(tables []*table, visit func(*change) error) error {
+// backward calls visit with each change and its offset, newest first. It must follow forward.
+func (s *spool) backward(tables []*table, visit func(c *change, offset int64) error) error {
 	var block []byte // the bytes before end
 	end := s.size
 	extend := func(size int) error {
@@ -145,31 +145,42 @@ func (s *spool) backward(tables []*table, visit func(*change) error) error {
 
 		record := block[len(block)-size:]
 		block, end = block[:len(block)-size], end-int64(size)
-		if err := visit(decodeRecord(record, tables)); err != nil {
+		if err := visit(decodeRecord(record, tables), end); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (s *spool) linksAt(offset int64) (links, error) {
-	var raw [linksBytes]byte
-	_, err := s.file.ReadAt(raw[:], offset+sizeBytes)
-	return decodeLinks(raw[:]), err
+// at returns the change at an offset.
+func (s *spool) at(tables []*table, offset int64) (*change, error) {
+	var size [sizeBytes]byte
+	if _, err := s.file.ReadAt(size[:], offset); err != nil {
+		return nil, err
+	}
+	record := make([]byte, binary.LittleEndian.Uint32(size[:]))
+	if _, err := s.file.ReadAt(record, offset); err != nil {
+		return nil, err
+	}
+	return decodeRecord(record, tables), nil
 }
 
 func (s *spool) setLinks(offset int64, l links) error {
-	raw := binary.LittleEndian.AppendUint64([]byte{0}, l.chain)
-	if l.hasEarlier {
-		raw[0] |= 1
+	raw := []byte{0, 0, l.keyChanges}
+	if l.isLinked {
+		raw[0] = 1
 	}
-	if l.hasLater {
-		raw[0] |= 2
+	if l.overwritten {
+		raw[1] = 1
+	}
+	for _, n := range []int64{l.first, l.last, l.anchor} {
+		raw = binary.LittleEndian.AppendUint64(raw, uint64(n))
 	}
 	_, err := s.file.WriteAt(raw, offset+sizeBytes)
 	return err
 }
 
 func decodeLinks(raw []byte) links {
-	return links{hasEarlier: raw[0]&1 != 0, hasLater: raw[0]&2 != 0, chain: binary.LittleEndian.Uint64(raw[1:])}
+	offset := func(n int) int64 { return int64(binary.LittleEndian.Uint64(raw[3+8*n:])) }
+	return links{isLinked: raw[0] != 0, overwritten: raw[1] != 0, keyChanges: raw[2], first: offset(0), last: offset(1), anchor: offset(2)}
 }

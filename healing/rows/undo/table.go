@@ -27,6 +27,8 @@ type table struct {
 type foreignKey struct {
 	mysql.ForeignKey
 	own []int
+	// isUndone means that the undo also changes the other table.
+	isUndone bool
 }
 
 // cell is a column's value: see [rowlog.Column.Decode].
@@ -73,14 +75,29 @@ func newTable(d *mysql.TableDescription) (*table, error) {
 	}
 
 	for _, key := range d.Parents {
-		t.parents = append(t.parents, foreignKey{key, t.indexesOf(key.ChildColumns)})
+		t.parents = append(t.parents, foreignKey{ForeignKey: key, own: t.indexesOf(key.ChildColumns)})
 	}
 	for _, key := range d.Children {
 		if own := t.indexesOf(key.ParentColumns); !slices.Contains(own, -1) { // the child may be older than this table
-			t.children = append(t.children, foreignKey{key, own})
+			t.children = append(t.children, foreignKey{ForeignKey: key, own: own})
 		}
 	}
 	return t, nil
+}
+
+// keyColumns returns the lists of columns that are in a unique key or a foreign key.
+func (t *table) keyColumns() [][]int {
+	lists := slices.Clone(t.uniqueKeys)
+	for _, key := range slices.Concat(t.parents, t.children) {
+		if !slices.ContainsFunc(lists, func(list []int) bool { return slices.Equal(list, key.own) }) {
+			lists = append(lists, key.own)
+		}
+	}
+	return lists
+}
+
+func (t *table) hasVirtualKey() bool {
+	return slices.ContainsFunc(slices.Concat(t.uniqueKeys...), func(i int) bool { return t.Columns[i].Virtual })
 }
 
 // indexesOf returns the indexes of the named columns, with -1 for one that does not exist.
@@ -190,6 +207,27 @@ func (c *change) isEmpty() bool {
 		}
 	}
 	return true
+}
+
+// restoredReferences returns the values by which the undo's other steps may reference the row that it puts back.
+func (c *change) restoredReferences() (values []digest) {
+	for _, key := range c.table.children {
+		if key.isUndone && c.changes(key.own) && c.before.has(key.own) {
+			values = append(values, valuesIn(key.Parent, key.ParentColumns, c.before.pick(key.own)))
+		}
+	}
+	return values
+}
+
+// parentReferences returns the values of that kind by which the undo makes the row reference others. If such a parent
+// cannot be put back, the row that has its key now is a stranger.
+func (c *change) parentReferences() (values []digest) {
+	for _, key := range c.table.parents {
+		if key.isUndone && c.changes(key.own) && c.before.has(key.own) {
+			values = append(values, valuesIn(key.Parent, key.ParentColumns, c.before.pick(key.own)))
+		}
+	}
+	return values
 }
 
 // has reports whether the row exists, and has a value other than NULL in each of the columns.

@@ -51,6 +51,7 @@ func testShapes(s server) {
 		"quoted names": {"CREATE TABLE `a``b;é` (`x'?\\` VARCHAR(9) PRIMARY KEY, `select` INT); INSERT INTO `a``b;é` VALUES ('a;''', 2), ('b', 3)",
 			"UPDATE `a``b;é` SET `select` = 1 WHERE `select` = 2; DELETE FROM `a``b;é` WHERE `select` = 3", ""},
 		"partitions":             {"CREATE TABLE t (id INT PRIMARY KEY) PARTITION BY HASH (id) PARTITIONS 3; INSERT INTO t VALUES (1), (2)", "UPDATE t SET id = id + 10", ""},
+		"Aria":                   {plainTable + "ALTER TABLE t ENGINE = Aria", "DELETE FROM t WHERE id = 1; UPDATE t SET v = 0", "mariadb"},
 		"MyISAM":                 {plainTable + "ALTER TABLE t ENGINE = MyISAM", "DELETE FROM t WHERE id = 1; UPDATE t SET v = 0", ""},
 		"a trigger that is idle": {plainTable + "CREATE TABLE log (id INT PRIMARY KEY); CREATE TRIGGER d AFTER DELETE ON t FOR EACH ROW INSERT INTO log VALUES (OLD.id)", "DELETE FROM t", ""},
 		"a value of 20 MB":       {"CREATE TABLE t (id INT PRIMARY KEY, v LONGBLOB); INSERT INTO t VALUES (1, REPEAT(X'00ff', 10000000))", "UPDATE t SET v = ''", ""},
@@ -83,6 +84,8 @@ func testConflicts(s server) {
 		"set to a value in between": {plainTable, "UPDATE t SET v = 1; UPDATE t SET v = 2", "UPDATE t SET v = 1 WHERE id = 2", "shop.t id=2", "changed",
 			"t 1 10, t 2 1, t 3 30"},
 		"replaced and deleted": {plainTable, "DELETE FROM t WHERE id = 2; UPDATE t SET v = 0; INSERT INTO t VALUES (2, 0)", "DELETE FROM t WHERE id = 2", "shop.t id=2", "changed", "t 1 10, t 3 30"},
+		"updated, and then referenced": {family(""), "INSERT INTO p VALUES (3, 0); UPDATE p SET v = 1", "INSERT INTO c VALUES (3, 3)", "shop.p id=3", "later rows of shop.c",
+			"c 1 1, c 2 1, c 3 3, p 1 0, p 2 0, p 3 1"},
 		"only the letter case": {withUnique, "UPDATE t SET v = 'x' WHERE id = 1", "UPDATE t SET v = 'X' WHERE id = 1", "shop.t id=1", "changed", "t 1 58, t 2 62"},
 		"a unique value taken": {withUnique, "DELETE FROM t", "INSERT INTO t VALUES (3, 'A')", "shop.t id=1", "another row has its v", "t 2 62, t 3 41"},
 		"a freed value taken":  {withUnique, "UPDATE t SET v = id", "INSERT INTO t VALUES (3, 'a')", "shop.t id=1", "another row has its v", "t 1 31, t 2 62, t 3 61"},
@@ -113,16 +116,43 @@ func testConflicts(s server) {
 		})
 	}
 
-	s.run("shifted keys are undone whole or not at all", func(s server) {
-		s.exec(statements(plainTable)...)
-		m := s.mistake("UPDATE t SET id = id + 1 ORDER BY id DESC")
-		s.exec("UPDATE t SET v = 7 WHERE id = 4")
-		before := s.rows()
+	for name, c := range map[string]struct{ setup, mistake, later string }{
+		"shifted keys":        {plainTable, "UPDATE t SET id = id + 1 ORDER BY id DESC", "UPDATE t SET v = 7 WHERE id = 4"},
+		"a key changed twice": {withUnique, "UPDATE t SET v = 'x' WHERE id = 1; UPDATE t SET v = 'y' WHERE id = 1", "INSERT INTO t VALUES (3, 'a')"},
+	} {
+		s.run(name+" are undone whole or not at all", func(s server) {
+			s.exec(statements(c.setup)...)
+			m := s.mistake(statements(c.mistake)...)
+			s.exec(c.later)
+			before := s.rows()
+			script, summary := s.script(m)
+			if out := s.load(script); !summary.AllOrNothing || len(summary.Conflicts) == 0 || !strings.Contains(out, "Nothing was changed") {
+				s.Errorf("%+v: %s", summary, out)
+			}
+			s.requireRows("after the undo", before)
+		})
+	}
+
+	s.run("children do not get a stranger as their parent", func(s server) {
+		s.exec(statements(family("") + "UPDATE c SET p = id")...)
+		m := s.mistake("DELETE FROM c", "DELETE FROM p")
+		s.exec("INSERT INTO p VALUES (2, 7)")
 		script, summary := s.script(m)
-		if out := s.load(script); !summary.AllOrNothing || !strings.Contains(out, "Nothing was changed") {
+		if out := s.load(script); len(summary.Conflicts) != 2 || !strings.Contains(out, "Conflicts: 2.") {
 			s.Errorf("%+v: %s", summary, out)
 		}
-		s.requireRows("after the undo", before)
+		s.requireRows("after the undo", []string{"c 1 1", "p 1 0", "p 2 7"})
+	})
+
+	s.run("a write between two mistakes", func(s server) {
+		s.exec(statements(plainTable)...)
+		m := s.mistake("UPDATE t SET v = 1")
+		s.exec("UPDATE t SET v = 7 WHERE id > 1")
+		m.gtids = append(m.gtids, s.exec("UPDATE t SET v = 2")...)
+		s.exec("UPDATE t SET v = 1 WHERE id = 3")
+		script, _ := s.script(m)
+		s.load(script)
+		s.requireRows("after the undo", []string{"t 1 10", "t 2 7", "t 3 1"})
 	})
 }
 
@@ -180,8 +210,14 @@ func testGuards(s server) {
 	before := s.rows()
 	script, _ := s.script(s.mistake("DELETE FROM t"))
 
-	s.load(script[:strings.LastIndex(script, "COMMIT")])
+	s.load(script[:strings.Index(script, "RELEASE")])
 	s.requireRows("after a truncated file", nil)
+
+	// This is what a deadlock does to a client that goes on.
+	if out, _ := s.pipe(strings.Replace(script, "SET @undone = @undone", "ROLLBACK; SET @undone = @undone", 1), "--force"); !strings.Contains(out, "has failed") {
+		s.Errorf("after a rollback: %s", out)
+	}
+	s.requireRows("after a rollback", nil)
 
 	// read_only does not stop root.
 	s.exec("SET GLOBAL read_only = ON")
@@ -200,4 +236,10 @@ func testGuards(s server) {
 		}
 		s.requireRows(fmt.Sprint("after run ", run+1), before)
 	}
+
+	s.exec("ALTER TABLE t ENGINE = MyISAM")
+	script, _ = s.script(s.mistake("INSERT INTO t VALUES (4, 0)"))
+	const start = "DELETE IGNORE FROM `shop`.`t`"
+	_, _ = s.pipe(script[:strings.Index(script, start)+len(start)])
+	s.requireRows("after a file that ends before a WHERE", append(before, "t 4 0"))
 }
