@@ -53,8 +53,13 @@ func (h *Healer) Retry() *model.Retry {
 
 // scheduleRetryLocked lets [Healer.RunRetries] repeat an interrupted rebuild once its safety checks pass. It does
 // nothing if no operator requested the rebuild, or if it has been retried maxRetries times. Nor does it repeat a
-// --wipe-first rebuild that has not deleted the data yet. The caller must hold h.mu.
+// --wipe-first rebuild that has not deleted the data yet, or an operation whose age identity it would have to keep. The
+// caller must hold h.mu.
 func (h *Healer) scheduleRetryLocked(plan watchdog.RebuildPlan, interrupted model.Record) {
+	if !plan.Identity.IsZero() {
+		return
+	}
+
 	next := &pendingRetry{Retry: model.Retry{FirstID: interrupted.ID}, plan: plan, count: 1}
 	if h.retry != nil && h.retry.LatestID == interrupted.ID {
 		next.FirstID, next.plan, next.count = h.retry.FirstID, h.retry.plan, h.retry.count+1
