@@ -101,18 +101,25 @@ func TestUncomparedNodeIsJudgedAlikeWithAWrongClock(t *testing.T) {
 	}
 }
 
-func TestTransactionOfAServerThatIsGoneIsOrderedByTheRoleChanges(t *testing.T) {
-	for primary, want := range map[string]state.ID{"u1": state.DiscardedHistory, "u3": state.HistoryLost} {
-		for _, skew := range []time.Duration{-time.Hour, time.Hour} {
-			s := newRestoredFixture(t, time.Now().Add(skew))
-			s.accept(model.Divergence{Node: "db2", UnknownReason: "down"})
-			s.server.executed = modeltest.GTIDs("u1:1,u9:1")
-			s.Detector.state.LocalExecuted = ""
-			s.consensus.Primary.ServerUUID = modeltest.UUID(primary)
+func TestTransactionOfAServerThatIsGoneIsDiscardedOnlyIfAllSignsAgree(t *testing.T) {
+	for _, c := range []struct {
+		primary string
+		age     time.Duration
+		want    state.ID
+	}{
+		{"u1", time.Hour, state.DiscardedHistory},
+		{"u1", -time.Hour, state.HistoryLost},
+		{"u3", time.Hour, state.HistoryLost},
+		{"u3", -time.Hour, state.HistoryLost},
+	} {
+		s := newRestoredFixture(t, time.Now().Add(-c.age))
+		s.accept(model.Divergence{Node: "db2", UnknownReason: "down"})
+		s.server.executed = modeltest.GTIDs("u1:1,u9:1")
+		s.Detector.state.LocalExecuted = ""
+		s.consensus.Primary.ServerUUID = modeltest.UUID(c.primary)
 
-			if got := s.checkNow(t); got == nil || got.ID != want {
-				t.Errorf("the primary is %s, and the clock is off by %s: got %+v, want %q", primary, skew, got, want)
-			}
+		if got := s.checkNow(t); got == nil || got.ID != c.want {
+			t.Errorf("%+v: got %+v", c, got)
 		}
 	}
 }

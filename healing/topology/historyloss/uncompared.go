@@ -140,14 +140,13 @@ func (d *Detector) timingOf(transaction model.TransactionOrigin, position model.
 	}
 
 	offset, known := d.offsetFrom(position, transaction.GTID)
+	isLater := transaction.At > offset.Convert(position.At.Time).UnixMicro()
 	cluster := d.opts.Leases.State()
 	stillPrimary := cluster.Primary != nil && cluster.Accepted.AppliesTo(cluster.Primary) && cluster.Primary.ServerUUID == position.ServerUUID
 	switch {
-	case !known && stillPrimary: // no other server has been the primary since, so its writes are older
-		return beforeStart
-	case !known:
+	case !known && (isLater || !stillPrimary): // the time counts only if the role changes suggest the same
 		return unordered
-	case transaction.At > offset.Convert(position.At.Time).UnixMicro():
+	case isLater:
 		return afterDecision
 	case clearlyBefore(transaction.At, offset.Convert(position.StartedAt.Time)):
 		return beforeStart
