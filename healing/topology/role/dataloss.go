@@ -250,6 +250,7 @@ func (p *failoverPlan) summary() *state.Failover {
 
 	lastReport := p.view.Nodes[p.record.Node]
 	impairment := lastReport.ReportedState().Impairment()
+	impairment.Since = state.StampOf((-failover.LastAliveOffset).Convert(impairment.Since.Time))
 	_, stoppedAt := estimateImpairmentTimes(impairment, p.lastCommitAt)
 	if impairment.ID != "" && stoppedAt.Before(failover.LastAliveAt.Time) {
 		failover.StalledAt = stoppedAt
