@@ -33,7 +33,7 @@ func (c *Client) seal(ctx context.Context, l *LentIdentity) error {
 	if err := c.post(ctx, "sealing-key", struct{}{}, &key); err != nil {
 		return err
 	}
-	recipient, err := age.ParseX25519Recipient(key.Recipient)
+	recipient, err := age.ParseHybridRecipient(key.Recipient)
 	if err != nil {
 		return err
 	}
@@ -51,11 +51,11 @@ func (c *Client) seal(ctx context.Context, l *LentIdentity) error {
 
 // unsealer holds the newest sealing key until it is used.
 type unsealer struct {
-	key atomic.Pointer[age.X25519Identity]
+	key atomic.Pointer[age.HybridIdentity]
 }
 
 func (u *unsealer) handleNewKey(*http.Request, string) (any, error) {
-	key, err := age.GenerateX25519Identity()
+	key, err := age.GenerateHybridIdentity()
 	if err != nil {
 		return nil, err
 	}
