@@ -59,7 +59,7 @@ type Age struct {
 	AllowPlaintext bool `yaml:"allow_plaintext"`
 
 	// Identity is no key. It takes the place of IdentityFile in one operation, for which an operator has supplied it.
-	Identity secret.Secret
+	Identity secret.Secret `json:"-"`
 }
 
 var (
