@@ -58,7 +58,7 @@ type Age struct {
 	// AllowPlaintext lets a node without Recipients write to the store although its cluster encrypts, or has done so.
 	AllowPlaintext bool `yaml:"allow_plaintext"`
 
-	// Identity is no key. It takes the place of IdentityFile in one operation, for which an operator has supplied it.
+	// Identity cannot be set in YAML. An operator supplies it for one operation, in which it replaces IdentityFile.
 	Identity secret.Secret `json:"-"`
 }
 
