@@ -107,7 +107,7 @@ mariadb)
 	packages="mariadb-server-core mariadb-client-core mariadb-backup"
 	# These contain the plugins and mariadb-binlog. Perl and Galera, their dependencies, are not needed.
 	packages_without_dependencies="mariadb-server mariadb-client"
-	programs="mariadbd mariadb mariadb-admin mariadb-backup mariadb-binlog mariadb-dump mariadb-upgrade mbstream my_print_defaults resolveip"
+	programs="mariadbd mariadb mariadb-admin mariadb-backup mariadb-binlog mariadb-check mariadb-dump mariadb-upgrade mbstream my_print_defaults resolveip"
 	;;
 promtool)
 	suite=$(host_suite)
@@ -172,9 +172,14 @@ for library_dir in "$root"/lib/*-linux-gnu* "$root"/usr/lib/*-linux-gnu*; do
 done
 
 for program in $programs; do
+	loader_options="--library-path \"$library_path\""
+	if [ $program = mariadb-upgrade ]; then
+		# It runs the mariadb and mariadb-check that are next to its argv[0], which must be the wrappers.
+		loader_options="$loader_options --argv0 \"$dir/bin/$program\""
+	fi
 	for bin in sbin bin; do
 		if [ -x "$root/usr/$bin/$program" ]; then
-			write_wrapper $program "\"$(final_path "$loader")\" --library-path \"$library_path\" \"$dir/root/usr/$bin/$program\""
+			write_wrapper $program "\"$(final_path "$loader")\" $loader_options \"$dir/root/usr/$bin/$program\""
 		fi
 	done
 done
