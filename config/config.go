@@ -281,7 +281,7 @@ func Default() *Config {
 			MinFree:      Space{Percent: 5},
 			OldServer:    OldServerKill,
 			ServerUUID:   ServerUUIDKeep,
-			Preserve:     []string{"mysqld-auto.cnf", "mysql_upgrade_info", "mariadb_upgrade_info", "debian-*.flag", "*.pem"},
+			Preserve:     []string{"mysqld-auto.cnf", "debian-*.flag", "*.pem"},
 			Deadlines:    map[string]time.Duration{},
 			StallTimeout: 2 * time.Minute,
 			Mariabackup:  Tool{Parallel: 2, Args: []string{}},

@@ -86,7 +86,7 @@ rebuild:
   min_free: 5%                  # disk space to keep free while cloning, as a percentage or a size
   old_server: kill              # how to stop the old mysqld after the clone passes its test-start: kill (faster) | shutdown; the old datadir is kept either way
   server_uuid: keep             # MySQL only. keep: reuse the node's server_uuid, unless transactions with that UUID were archived | new: always generate a new one
-  preserve: [mysqld-auto.cnf, mysql_upgrade_info, mariadb_upgrade_info, "debian-*.flag", "*.pem"]  # files to copy from the old datadir to the new one; only regular files up to 1 MiB, and no data or log files
+  preserve: [mysqld-auto.cnf, "debian-*.flag", "*.pem"]  # files to copy from the old datadir to the new one; only regular files up to 1 MiB, and no data or log files
   deadlines: {}                 # limits the total time of rebuild steps, such as {rehearse: 5m}, even if they make progress; replaces the default limit; swap and settle have no limit; at least 30s for start, and 10s for stop, attach and verify
   stall_timeout: 2m             # abort a clone, its prepare phase, its test-start or a start of mysqld after this long without progress; at least 10s
   mariabackup:                  # MariaDB: options for mariadb-backup, as a donor and when preparing a clone

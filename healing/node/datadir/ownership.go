@@ -16,7 +16,8 @@ import (
 
 // ApplyOwnership gives every file and directory of a staged clone the owner, group and SELinux label of the live
 // datadir, and gives its top directory the datadir's mode. It then copies some files from the live datadir into the
-// clone. The parameter preserve selects them. They keep their own owner and mode.
+// clone. The parameter preserve selects them. They keep their own owner and mode. The file of mariadb-upgrade is never
+// among them: it is written for the clone's own data.
 //
 // Each element of preserve is one of the following, and need not match anything:
 //   - the name or pattern (see path.Match) of small files at the top of the datadir, such as auto.cnf or *.pem
@@ -46,6 +47,9 @@ func ApplyOwnership(ctx context.Context, staged Ref, live Dir, preserve []string
 			return err
 		}
 		if err := clone.SetOwnerAndMode(live.Owner, live.Mode); err != nil {
+			return err
+		}
+		if err := writeUpgradeInfo(clone, live.Owner); err != nil {
 			return err
 		}
 
@@ -142,9 +146,9 @@ func removeMatching(dir *asuser.Dir, patterns []string) error {
 }
 
 // walkMatching visits the entries of dir that the patterns select, and stops at the first error. It calls visitFile for
-// each entry whose name matches a pattern, except the marker file NoStartMarkerName. Then, for each pattern of the form
-// subdir/rest whose subdir exists, it calls visitSubdir with rest as the only pattern. For a pattern of the form
-// subdir/, visitSubdir gets no patterns.
+// each entry whose name matches a pattern, except the files that describe the data and must stay with it. Then, for
+// each pattern of the form subdir/rest whose subdir exists, it calls visitSubdir with rest as the only pattern. For a
+// pattern of the form subdir/, visitSubdir gets no patterns.
 func walkMatching(
 	dir *asuser.Dir,
 	patterns []string,
@@ -162,7 +166,8 @@ func walkMatching(
 		return err
 	}
 	for _, name := range names {
-		if name == NoStartMarkerName || !matchesAny(patterns, name) {
+		describesData := name == NoStartMarkerName || slices.Contains(upgradeInfoNames, name)
+		if describesData || !matchesAny(patterns, name) {
 			continue
 		}
 		if err := visitFile(name); err != nil {

@@ -180,7 +180,8 @@ func shutDownAfterSwap(f *fleet, l *ledger.Writer) {
 	f.checkAfterHeal(m, r, old, l)
 }
 
-// powerCutAfterSwap also heals without the file that suppresses Debian's upgrade.
+// powerCutAfterSwap also checks that the clone has the file that suppresses Debian's upgrade, whatever rebuild.preserve
+// lists.
 func powerCutAfterSwap(f *fleet, l *ledger.Writer) {
 	m := f.nodes[1]
 	old, began := m.inode(), len(endedRebuilds(m))
@@ -199,8 +200,8 @@ func powerCutAfterSwap(f *fleet, l *ledger.Writer) {
 	m.setFailpoint("")
 	m.powerCycle()
 	m.requireSwapFinishedFirst(copied)
-	if !m.ranDebianUpgrade() {
-		m.t.Error("without mysql_upgrade_info no upgrade was run: is it still needed?")
+	if m.ranDebianUpgrade() {
+		m.t.Error("Debian's start script has run an upgrade on the clone")
 	}
 	r := f.awaitHealed(m, began)
 	f.checkAfterHeal(m, r, old, l)
