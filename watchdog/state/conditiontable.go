@@ -149,6 +149,23 @@ var (
 		hint:    "run `resilver restart` on {self}; if that is refused, restart mysqld with its service manager",
 	})
 
+	// MariaDB runs on data of another release series. See healing/node/mysqld/dataseries.go.
+	UpgradeSkipped = register(conditionSpec{
+		id:      "upgrade-skipped",
+		reason:  sameAsID,
+		traits:  noExtraData,
+		message: "mysqld was upgraded[ from {object}], but mariadb-upgrade has not run or has not finished",
+		hint:    "unless it is still running, run `mariadb-upgrade --force` as root on {self}",
+	})
+	DataNewer = register(conditionSpec{
+		id:      "data-newer",
+		reason:  sameAsID,
+		forbids: Donate,
+		traits:  noExtraData | appliesToPrimary,
+		message: "mysqld runs on data that a newer release series[ ({object})] has upgraded, which MariaDB does not support",
+		hint:    "run `resilver rebuild` on {self}, after a switchover if it is the primary; or install the newer series again",
+	})
+
 	// A source outside the cluster. See healing/topology/external.
 	ExternalSource = register(conditionSpec{
 		id:      "external-source",

@@ -115,6 +115,7 @@ func (s *Sidecar) checks() []pass.Check {
 		liveness.SQLPortConditions,
 		s.restarts.Conditions,
 		s.externalTracker.Conditions,
+		s.dataSeries.Conditions,
 	)
 	if s.cfg.Node.Candidate == config.CandidateNever {
 		checks = append(checks, role.NeverCandidate)
@@ -154,6 +155,7 @@ func (s *Sidecar) pollers() []pass.Poller {
 		s.retention.Poll,
 		s.lossCounter.Poll,
 		s.externalTracker.Poll,
+		s.dataSeries.Poller(s.opts.Logger),
 		s.datalessTracker.Poller(dataless.Access{Busy: s.mustLeaveServerAlone, Exclusively: s.role.Exclusively}),
 		s.logins.CandidatePoller(s.role.SetLogins),
 		s.installer.Poller(api.Rebuild),

@@ -114,6 +114,7 @@ type Sidecar struct {
 	contents     *donor.ContentsCache
 	crashTracker *recovery.Tracker
 	replicaStart mysqld.ReplicaStartCache
+	dataSeries   mysqld.DataSeriesMonitor
 	exceptions   *role.ExceptionWatcher
 	disk         boundedDisk
 

@@ -31,6 +31,7 @@ var notCuredInTheLab = map[string][]state.ID{
 	"TestFinishedCloneSurvivesCrashes runs a guard's, and TestProvision the other one": {state.SwapBlocked},
 	"TestIncidents runs it, or the command is a plain rebuild":                         {state.WritableReplica, state.PrimaryBehind, state.CrashPossibleLoss, state.CrashDispute, state.CrashDamaged, state.NotReceiving, state.TransactionsSkipped, state.BinlogsDeleted, state.SocketDeleted},
 	"the tests of healing/topology/external cover its effect":                          {state.ExternalSourceStopped, state.ExternalSourceRemoved},
+	"TestMajorUpgrade runs it":                                                         {state.DataNewer},
 	"TestRestartWaitsForWarmUp runs it with another value":                             {state.WarmingUp},
 	"TestClusterRestoreStrictWithoutReplica runs it":                                   {state.AwaitingReplica},
 	"the command needs a value":                                                        {state.ServerFull, state.VirtualIPFailed},
