@@ -14,6 +14,8 @@ type Candidacy struct {
 	Skipped SkippedPosition `json:"skipped,omitzero"`
 	// Stopping means that the service manager is about to stop this node's mysqld, or has just done so.
 	Stopping bool `json:"stopping,omitempty"`
+	// PrimarySeries is the release series that the primary last reported to this node, such as 1108; 0 if unknown.
+	PrimarySeries int `json:"primary_series,omitempty"`
 	// ApplierBlocked means that the SQL thread waits for a lock, and has applied nothing since an earlier check.
 	ApplierBlocked bool `json:"applier_blocked,omitempty"`
 	// SettingsUnknown means that [FailoverStatus.PrimarySettings] could not be read.

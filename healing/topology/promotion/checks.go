@@ -341,14 +341,30 @@ func (p *planner) futureReplicas(c *Candidate) (nodes []*Node) {
 	return nodes
 }
 
-// checkSeries fails if a future replica runs another engine or an older release series than c.
+// primarySeries returns the release series of the primary, or 0 if it is unknown. For a failed primary it goes by what
+// the replicas report, so that a sidecar that has never seen the primary ranks them as the others do.
+func (p *planner) primarySeries() (newest int) {
+	if p.Primary.Node != nil {
+		return p.Primary.Node.Observation.VersionNumber / 100
+	}
+	for _, c := range p.candidates {
+		newest = max(newest, c.PrimarySeries)
+	}
+	return newest
+}
+
+// checkSeries fails if a future replica runs another engine than c, or if c would be the first primary of a newer
+// release series than that replica's. After that step, another primary of the same series changes nothing for it.
 func (p *planner) checkSeries(c *Candidate) Finding {
 	own := &c.Observation
 	finding := Finding{Value: series.Engine(own.Flavor) + " " + series.Format(own.VersionNumber/100)}
 
+	ownSeries := own.VersionNumber / 100
+	newerThanPrimary := ownSeries > p.primarySeries()
+
 	var older []string
 	for _, other := range p.futureReplicas(c) {
-		if obs := &other.Observation; obs.Flavor != own.Flavor || obs.VersionNumber/100 < own.VersionNumber/100 {
+		if obs := &other.Observation; obs.Flavor != own.Flavor || newerThanPrimary && obs.VersionNumber/100 < ownSeries {
 			older = append(older, other.Name)
 		}
 	}
@@ -357,6 +373,36 @@ func (p *planner) checkSeries(c *Candidate) Finding {
 		finding.Fix = "upgrade the replicas first, and the former primary right after the switchover"
 	}
 	return finding
+}
+
+// checkOlderSeries fails if c runs an older release series than the primary. The application may already rely on the
+// newer one, and the upgrade would need another switchover.
+func (p *planner) checkOlderSeries(c *Candidate) Finding {
+	own := &c.Observation
+	if own.VersionNumber/100 >= p.primarySeries() {
+		return Finding{}
+	}
+
+	name := series.Name(own.Flavor, own.VersionNumber)
+	return Finding{
+		Value:  name,
+		Reason: fmt.Sprintf("%s runs %s, which is older than the primary's %s", c.Name, name, series.Format(p.primarySeries())),
+		Fix:    "upgrade mysqld on " + c.Name,
+	}
+}
+
+// checkDataSeries fails if c's data is of another release series than its server.
+func (*planner) checkDataSeries(c *Candidate) Finding {
+	for _, found := range c.state.Conditions {
+		if found.ID == state.UpgradeSkipped || found.ID == state.DataNewer {
+			return Finding{
+				Value:  string(found.ID),
+				Reason: c.Name + ": " + found.Message(),
+				Fix:    "follow the advice for " + c.Name + " in `resilver status`",
+			}
+		}
+	}
+	return Finding{}
 }
 
 // cannotReplicateReason returns why n could not replicate from c; empty if no obstacle is known.

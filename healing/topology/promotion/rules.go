@@ -123,6 +123,16 @@ var rules = []rule{
 		severity: severities{Switchover: refuses, Failover: ranksLower, Advice: ignored},
 	},
 	{
+		guard:    "series",
+		check:    (*planner).checkOlderSeries,
+		severity: severities{Switchover: ranksLower, Failover: ranksLower, Advice: ignored},
+	},
+	{
+		guard:    "series",
+		check:    (*planner).checkDataSeries,
+		severity: severities{Switchover: ranksLower, Failover: ranksLower, Advice: ignored},
+	},
+	{
 		guard:    "followers",
 		check:    (*planner).checkOthersCanRepoint,
 		severity: severities{Switchover: refuses, Failover: ranksLower, Advice: refuses},
@@ -143,7 +153,7 @@ var rules = []rule{
 var guards = []model.Guard{
 	{ID: GuardCandidate, Want: "a healthy replica with little lag and no lock"},
 	{ID: GuardErrant, Want: "no errant transactions that change data", Overridable: true},
-	{ID: "series", Want: "no other node on an older release series", Overridable: true},
+	{ID: "series", Want: "no other node on an older release series, unless the primary already has this one", Overridable: true},
 	{ID: "followers", Want: "all other nodes can replicate from it", Overridable: true},
 	{ID: "semi-sync", Want: "same as on the primary"},
 	{ID: "events", Want: "same as on the primary"},

@@ -8,6 +8,7 @@ import (
 	"resilver/healing/topology/promotion"
 	"resilver/watchdog/model"
 	"resilver/watchdog/pass"
+	"resilver/watchdog/series"
 	"resilver/watchdog/state"
 )
 
@@ -20,12 +21,17 @@ func (r *Reconciler) candidacy(ctx context.Context) model.Candidacy {
 	if err != nil && ctx.Err() == nil {
 		r.opts.Logger.Warn("cannot look for locks that block a promotion", "error", err)
 	}
-	return model.Candidacy{
+
+	candidacy := model.Candidacy{
 		Priority: r.opts.Priority,
 		Lock:     lock,
 		Diverged: r.opts.Standing.Saved.Get().Diverged,
 		Stopping: r.plannedStop.pending(),
 	}
+	if record := r.record(); record != nil {
+		candidacy.PrimarySeries = series.Of(r.opts.View().Nodes[record.Node].Version)
+	}
+	return candidacy
 }
 
 // rankingInput describes the primary and its replicas for [promotion.Rank], which orders the candidates of a
