@@ -80,6 +80,7 @@ func TestPublicStringsAreAllowListed(t *testing.T) {
 		RecentFailovers.ID RecentFailovers.DataLossMessage RecentFailovers.MissingGTIDs RecentFailovers.To
 		RepairLease.Donor RepairLease.Holder RepairLease.ID RepairLease.Phase RepairLease.Trigger
 		SemiSync.Leaving SemiSync.Mode SemiSync.Replicas SemiSync.State SemiSync.Summary
+		Upgrade.Next Upgrade.Remaining Upgrade.Series Upgrade.Summary Upgrade.Upgraded Upgrade.WayBack
 		VirtualIPs.Address VirtualIPs.Holders VirtualIPs.Summary VirtualIPs.Unknown
 		NeverSeen Unreachable Verdict.Failover Verdict.State Verdict.Summary Writes.Hint Writes.Node Writes.Reason`)); !slices.Equal(got, want) {
 		t.Errorf("the open status has\n%s\nwant\n%s", got, want)

@@ -69,6 +69,8 @@ type Status struct {
 	Secret []Finding `json:"secret" api:"always"`
 	// CloneObstacles names the nodes that cannot be cloned because of an entry in their datadir; absent if there are none.
 	CloneObstacles []CloneObstacle `json:"clone_obstacles,omitempty"`
+	// Upgrade is absent unless the data nodes run different release series of the server.
+	Upgrade *Upgrade `json:"upgrade,omitempty" api:"public"`
 	// Certificates are the certificates and CAs that have expired or soon will; absent if there are none.
 	Certificates []CertificateWarning `json:"certificates,omitempty" api:"public"`
 	// RecentFailovers are the last failover, for a day, and all with an unacknowledged data loss.

@@ -104,6 +104,12 @@ func printClusterVerdict(w io.Writer, status admin.Status) {
 	if status.BinlogArchive != nil {
 		safeFprintf(w, "%s\n", status.BinlogArchive.Summary)
 	}
+	if upgrade := status.Upgrade; upgrade != nil {
+		safeFprintf(w, "upgrade: %s\n  Next: %s\n", upgrade.Summary, upgrade.Next)
+		if upgrade.WayBack != "" {
+			safeFprintf(w, "  Way back: %s\n", upgrade.WayBack)
+		}
+	}
 	if status.FailoverSeconds != nil && status.Verdict.State == "" {
 		safeFprintf(w, "the sidecar on %s is too old to report data loss: look for failovers in `resilver history`\n", status.Node)
 	}

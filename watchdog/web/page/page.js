@@ -114,6 +114,8 @@ function collectNotices(status) {
   const add = (subject, text, fix, since) => notices.push({ subject, text, fix, since });
 
   for (const certificate of status.certificates ?? []) add("Certificates", certificate.text, certificate.fix);
+  if (status.upgrade) add("Upgrade", status.upgrade.summary, status.upgrade.next);
+  if (status.upgrade?.way_back) add("Way back", status.upgrade.way_back);
   for (const obstacle of status.clone_obstacles ?? []) add("Donors", obstacle.text, obstacle.fix);
   for (const difference of status.backup_differences ?? []) add("Backups", difference.text, difference.fix);
   if (status.writes?.reason) add("Writes", status.writes.reason, status.writes.cure);
