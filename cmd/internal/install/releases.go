@@ -39,7 +39,7 @@ func (p *planner) refuseOutdatedPeers(ctx context.Context) error {
 	}
 	return fmt.Errorf("resilver on %[1]s is older than %[2]s, and cannot run in one cluster with this release. "+
 		"Fix: upgrade every node to %[2]s first. Or stop all sidecars, upgrade every node, and start them again; "+
-		"with automatic failover, first follow \"Upgrade from 0.5 or earlier\" in docs/maintenance.md, or the primary becomes read-only",
+		"with automatic failover, first follow \"Upgrade from 0.5 or earlier\" in docs/upgrade.md, or the primary becomes read-only",
 		strings.Join(outdated, ", "), state.PreviousSeries)
 }
 
