@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/renameio/v2"
 
+	"resilver/watchdog/series"
 	"resilver/watchdog/sys/statedir"
 )
 
@@ -260,6 +261,8 @@ type Node struct {
 	sidecarEnv []string
 	// resilverOverride, unless it is empty, replaces the lab's resilver binary on this node.
 	resilverOverride string
+	// installed, unless it is nil, replaces the lab's server on this node.
+	installed *Server
 	// frozen is set between FreezeDisk and ThawDisk.
 	frozen atomic.Bool
 }
@@ -309,7 +312,7 @@ func (c *Cluster) newNode(index int) (*Node, error) {
 func (n *Node) Engine() string { return n.cluster.Engine() }
 
 // Series returns the release series of the node's server, such as 11.8.
-func (n *Node) Series() string { return n.cluster.Series() }
+func (n *Node) Series() string { return series.Format(series.Of(n.server().Version)) }
 
 // Layout returns the layout of the node's files, such as LayoutFlat.
 func (n *Node) Layout() string { return n.cluster.setup.Layout }

@@ -32,7 +32,7 @@ func (n *Node) privateServerPath(elements ...string) string {
 func (n *Node) mysqldProgram() string {
 	switch c := n.cluster; {
 	case !c.usesKeyring():
-		return c.setup.Mysqld
+		return n.server().Mysqld
 	case c.setup.Root == "":
 		return n.privateServerPath("sbin", "mysqld")
 	}

@@ -315,7 +315,7 @@ func mariadbEngine() *engine {
 
 // mariadbDebianOptions returns the lines of Debian's 50-server.cnf, which sets neither an error log nor a relay log.
 func mariadbDebianOptions(n *Node) []string {
-	return append(mariadbPathOptions(n.cluster.setup.Root),
+	return append(mariadbPathOptions(n.server().Root),
 		"pid_file="+n.MysqldPIDFile,
 		"expire_logs_days=10",
 		"character_set_server=utf8mb4",

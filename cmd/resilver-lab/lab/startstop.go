@@ -95,7 +95,7 @@ func (n *Node) launchServer(ctx context.Context, onExit func()) error {
 		return err
 	}
 	argv := append([]string{n.resilverBinary(), "supervise", "--config", n.Config, "--"}, mysqldArgv...)
-	return startDetached(n.wrapInNamespaces(argv), append(c.pathEnv(), c.zoneEnv()...), n.SuperviseLog(), n.pidFile(Supervisor), onExit)
+	return startDetached(n.wrapInNamespaces(argv), append(n.pathEnv(), c.zoneEnv()...), n.SuperviseLog(), n.pidFile(Supervisor), onExit)
 }
 
 // zoneEnv returns the environment that gives a server [Options.TimeZone].
@@ -120,9 +120,9 @@ func (n *Node) startViaSupervisor(ctx context.Context) error {
 	})
 }
 
-// pathEnv returns a PATH setting with which resilver finds the tools that belong to the lab's server.
-func (c *Cluster) pathEnv() []string {
-	return []string{"PATH=" + filepath.Dir(c.setup.Mysqld) + ":" + os.Getenv("PATH")}
+// pathEnv returns a PATH setting with which resilver finds the tools that belong to the node's server.
+func (n *Node) pathEnv() []string {
+	return []string{"PATH=" + filepath.Dir(n.server().Mysqld) + ":" + os.Getenv("PATH")}
 }
 
 // removeStaleSocket removes the socket and its lock file, which a killed mysqld leaves behind. The next mysqld would
@@ -189,7 +189,7 @@ func (n *Node) StartSidecar() error {
 	}
 
 	argv := []string{n.resilverBinary(), "run", "--config", n.Config}
-	env := append(c.pathEnv(), "RESILVER_DEBIAN_CNF="+n.DebianConfig())
+	env := append(n.pathEnv(), "RESILVER_DEBIAN_CNF="+n.DebianConfig())
 	env = append(env, n.sidecarEnv...)
 	if err := startDetached(n.wrapInNamespaces(argv), env, n.SidecarLog(), n.SidecarPIDFile, func() {}); err != nil {
 		return fmt.Errorf("%s: %w", n.Name, err)

@@ -209,7 +209,7 @@ func (n *Node) ResetToEmptyServer(ctx context.Context) error {
 // reinitialiseDatadir replaces the datadir of the stopped node with an empty one that the server's own tool creates.
 func (n *Node) reinitialiseDatadir(ctx context.Context) error {
 	c := n.cluster
-	server, err := FindOrDownloadServer(ctx, c.setup.Engine, c.Series(), c.out)
+	server, err := FindOrDownloadServer(ctx, c.setup.Engine, n.Series(), c.out)
 	if err != nil {
 		return err
 	}
