@@ -23,6 +23,7 @@ func TestMajorUpgrade(t *testing.T) {
 	ctx := t.Context()
 	options := lab.Options{Engine: lab.MariaDB, Series: oldSeries, DataMB: 1, PoolMB: 32, SidecarConfig: unattendedPolicy()}
 	options.SidecarConfig["policy.semi_sync"] = "auto"
+	options.SidecarConfig["scan.every"] = "1h"
 	options.SidecarConfig["rebuild.preserve"] = "[mysql_upgrade_info, mariadb_upgrade_info]" // as earlier releases suggested
 	c := upWith(t, options)
 	db1, db2, db3 := c.Node(1), c.Node(2), c.Node(3)
