@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"cmp"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -58,6 +59,23 @@ func (d *Directory) PeerAddresses() map[string]string {
 		}
 	}
 	return addresses
+}
+
+// ResolvePeerAddress returns the ip:port of the live member that advertises peerAddress, or "" if there is none. A
+// member advertises both of its ports at one host, whose IP address gossip knows and probes. DNS may still answer with
+// a former address.
+func (d *Directory) ResolvePeerAddress(peerAddress string) string {
+	for _, m := range d.Members() {
+		if !m.Alive || m.PeerAddress != peerAddress {
+			continue
+		}
+		ip, _, ipErr := net.SplitHostPort(m.GossipAddress)
+		_, port, portErr := net.SplitHostPort(peerAddress)
+		if ipErr == nil && portErr == nil {
+			return net.JoinHostPort(ip, port)
+		}
+	}
+	return ""
 }
 
 // DownSince returns when contact with a member was lost. It is zero if the member is alive or was never seen.

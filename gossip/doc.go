@@ -20,6 +20,7 @@
 //   - gossip.go: the members, and the view of the cluster
 //   - reports.go: publishing, ordering and forwarding reports
 //   - lifecycle.go, seeds.go: opening the port and joining the configured nodes
+//   - acceptance.go: whether the other members see this node, as after a change of its address
 //   - key.go, keyrotation.go: the shared key and its rotation
 //   - portcheck.go: testing connectivity to another node's port
 //   - delegate.go: memberlist's callbacks, and member metadata

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/memberlist"
@@ -89,6 +90,7 @@ type Gossip struct {
 	// keyAgreedAt holds, for each rotated key, when the cluster agreed on it according to the local clock. It needs no
 	// lock, because only Start and later keyRotationLoop use it.
 	keyAgreedAt map[string]time.Time
+	accepted    atomic.Bool // see Acceptance
 
 	mu               sync.Mutex
 	seedAddresses    map[string][]string // the addresses that each entry of Join last resolved to
@@ -270,7 +272,9 @@ func (g *Gossip) updateMember(node *memberlist.Node, alive bool) {
 		Since:         time.Now(),
 	}
 
-	if livenessChanged := g.directory.update(member); livenessChanged {
+	livenessChanged := g.directory.update(member)
+	g.reports.setSeen(seenMembersOf(g.Members()))
+	if livenessChanged {
 		g.log.Info("member changed", "name", member.Name, "address", member.GossipAddress, "alive", alive)
 	}
 }

@@ -38,6 +38,7 @@ func (g *Gossip) Start(ctx context.Context) error {
 	g.lifecycle.stop = stop
 
 	g.wg.Go(func() { g.rejoinLoop(runCtx, list) })
+	g.wg.Go(func() { g.announceLoop(runCtx, list) })
 	if keyring != nil && g.opts.KeyChanges != nil {
 		g.wg.Go(func() { g.keyRotationLoop(runCtx, keyring) })
 	}
@@ -76,7 +77,8 @@ func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
 		config.GossipInterval = 200 * time.Millisecond // more nodes have more reports to spread
 	}
 	config.ProbeTimeout = 200 * time.Millisecond
-	config.DeadNodeReclaimTime = 10 * time.Second
+	// A member's name is free for a new address as soon as the old one is declared dead. 0 would mean never.
+	config.DeadNodeReclaimTime = time.Nanosecond
 
 	callbacks := delegate{g: g}
 	config.Delegate = callbacks

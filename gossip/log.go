@@ -23,7 +23,7 @@ var logHints = []struct{ substring, hint string }{
 	{"remote state is encrypted", "the other node has a gossip key and this one has none: compare cluster.gossip_key_file"},
 	{"encryption is configured but remote state is not", "the other node has no gossip key: compare cluster.gossip_key_file"},
 	{"read/write on closed pipe", "the other node closed the connection: its cluster.name or gossip key may differ"},
-	{"Conflicting address", "two nodes have the same name: compare node.name"},
+	{"Conflicting address", "a node has a new address; if this lasts for a minute, two nodes have the same name: compare node.name"},
 	{"UDP probes failed", "TCP works and UDP does not: open the gossip port for UDP too"},
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"reflect"
+	"slices"
 	"sync"
 	"time"
 
@@ -28,6 +29,7 @@ type reportMessage struct {
 	InstanceID  uint64       `json:"o"` // random for each start; distinguishes two sidecars with the same name
 	AgeMS       int64        `json:"a"` // the report's age when it was sent, in milliseconds
 	Report      state.Report `json:"r"`
+	Seen        seenMembers  `json:"s,omitempty"`
 }
 
 func (m *reportMessage) isNewerThan(other *reportMessage) bool {
@@ -55,7 +57,8 @@ type reportStore struct {
 	mu                sync.Mutex
 	incarnation       int64
 	seq               uint64
-	incarnationRaised bool // see mergeOwn
+	incarnationRaised bool        // see mergeOwn
+	seen              seenMembers // by this node
 	byNode            map[string]receivedReport
 	ownReport         state.Report // this node's last report in full; the one in byNode may be shortened
 	lastBroadcast     state.Report // without the fields that change in every report
@@ -88,7 +91,7 @@ func (s *reportStore) publish(report state.Report) ([]byte, error) {
 	}
 	s.ownReport = report
 
-	msg := reportMessage{Incarnation: s.incarnation, InstanceID: s.instanceID}
+	msg := reportMessage{Incarnation: s.incarnation, InstanceID: s.instanceID, Seen: s.seen}
 	var encoded []byte
 	for variant := range report.Variants(s.anyConditionTableDiffers()) {
 		msg.Report = variant
@@ -108,6 +111,27 @@ func (s *reportStore) publish(report state.Report) ([]byte, error) {
 		return nil, nil
 	}
 	return encoded, nil
+}
+
+// setSeen stores the members that this node sees, for its next reports. After a change, the next one is broadcast even
+// if it is otherwise a repeat.
+func (s *reportStore) setSeen(seen seenMembers) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	if !slices.Equal(s.seen, seen) {
+		s.seen = seen
+		s.lastBroadcastAt = time.Time{}
+	}
+}
+
+// seenBy returns the members that node sees, and whether it has reported that within maxSeenAge.
+func (s *reportStore) seenBy(node string, now time.Time) (seen seenMembers, isRecent bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+
+	stored, known := s.byNode[node]
+	return stored.Seen, known && elapsed(stored.createdAt, now) < maxSeenAge
 }
 
 // anyConditionTableDiffers reports whether any other sidecar has a different condition table than this one. That table

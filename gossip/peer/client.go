@@ -2,6 +2,7 @@ package peer
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -12,6 +13,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"strings"
+	"sync"
 	"time"
 
 	"resilver/watchdog/model"
@@ -25,6 +27,8 @@ type Client struct {
 	port   *Port
 	byNode *http.Client // for URLs whose host is a node's name
 	byAddr *http.Client // for URLs whose host is a peer address
+	// lastResolved holds the ip:port that each URL host had at its last request.
+	lastResolved sync.Map
 }
 
 // newClient returns a client for the peer API that connects through p. It has two HTTP clients. byNode takes a node
@@ -105,6 +109,8 @@ func (c *Client) do(ctx context.Context, client *http.Client, method, host, path
 func (c *Client) doWithHeader(
 	ctx context.Context, client *http.Client, method, host, path string, body []byte,
 ) ([]byte, http.Header, error) {
+	c.closeIdleIfMoved(host)
+
 	timeout, maxBytes := responseLimits(path)
 	ctx, cancel := context.WithTimeout(ctx, timeout+5*time.Second)
 	defer cancel()
@@ -145,6 +151,18 @@ func (c *Client) doWithHeader(
 		response, err = filterArbiterResponse(responder.node, req.URL.Path, response)
 	}
 	return response, resp.Header, err
+}
+
+// closeIdleIfMoved empties the connection pools if host, a node's name or peer address, has a new IP address. A request
+// on a connection to the former address would get no answer, and wait for its timeout.
+func (c *Client) closeIdleIfMoved(host string) {
+	current := c.port.resolve(cmp.Or(c.port.opts.Nodes()[host], host))
+	if current == "" {
+		return
+	}
+	if previous, known := c.lastResolved.Swap(host, current); known && previous != current {
+		c.closeIdleConnections()
+	}
 }
 
 func (c *Client) closeIdleConnections() {

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -54,6 +55,9 @@ type Options struct {
 	// Nodes returns the peer addresses of the currently known nodes, by name. The client uses it to find nodes, and to
 	// verify that the server at a known address presents that node's certificate. It must not block.
 	Nodes func() map[string]string
+	// Resolve returns the ip:port at which an advertised peer address is reachable now, or "" to leave that to DNS. It
+	// must not block, and may be nil.
+	Resolve func(address string) string
 	// DownSince returns when a known node went down, or the zero Stamp for a node that was never known. It is used only
 	// in error messages, and may be nil.
 	DownSince func(node string) state.Stamp
@@ -291,7 +295,7 @@ func (p *Port) dial(ctx context.Context, proto, address, node string) (*tls.Conn
 	defer stopWatchingPort()
 
 	var dialer net.Dialer
-	raw, err := dialer.DialContext(ctx, "tcp", address)
+	raw, err := dialer.DialContext(ctx, "tcp", cmp.Or(p.resolve(address), address))
 	if err != nil {
 		return nil, err
 	}
@@ -311,6 +315,13 @@ func (p *Port) dial(ctx context.Context, proto, address, node string) (*tls.Conn
 		return nil, err
 	}
 	return conn, nil
+}
+
+func (p *Port) resolve(address string) string {
+	if p.opts.Resolve == nil {
+		return ""
+	}
+	return p.opts.Resolve(address)
 }
 
 // nodeAt returns the name of the node that advertises address. It returns "" if no node or several nodes do.

@@ -21,7 +21,7 @@ type RaftLayer struct {
 // Raft returns the stream layer for Raft. It is closed together with the port.
 func (p *Port) Raft() *RaftLayer { return p.raft }
 
-// Dial implements [raft.StreamLayer]. A host name in address is resolved again on each call.
+// Dial implements [raft.StreamLayer]. The address is resolved again on each call.
 func (l *RaftLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(l.port.ctx, timeout)
 	defer cancel()

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -39,11 +40,12 @@ func (o Options) registerHealthChecks(mux *http.ServeMux) {
 		"/replica": func(_ context.Context, serving *state.Serving, maxLag time.Duration) string {
 			return serving.WhyNoReads(maxLag)
 		},
+		// An orchestrator stops the next node once this check passes, and that node may need to switch over to this one.
 		"/ready": func(_ context.Context, serving *state.Serving, maxLag time.Duration) string {
 			if serving.OwnRole.Role == state.RolePrimary {
-				return serving.WhyNotPrimary()
+				return cmp.Or(serving.WhyNotPrimary(), o.Node.WhyNotJoined())
 			}
-			return serving.WhyNoReads(maxLag)
+			return cmp.Or(serving.WhyNoReads(maxLag), o.Node.WhyNotJoined())
 		},
 		// This check passes if the replica may be promoted. The lag of all replicas keeps growing once the primary is
 		// dead, so callers should pass a generous limit.

@@ -45,6 +45,8 @@ type Node interface {
 	Serving() state.Serving
 	// IneligibleReason says why this replica should not be promoted; empty if it may be.
 	IneligibleReason(ctx context.Context, maxLag time.Duration) string
+	// WhyNotJoined says why the node cannot take part in a switchover yet after its start; empty if it can.
+	WhyNotJoined() string
 }
 
 // Limits of the server.

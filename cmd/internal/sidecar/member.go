@@ -189,6 +189,7 @@ func (s *member) buildPeerPort() error {
 		CertFile:      cluster.TLS.Cert,
 		KeyFile:       cluster.TLS.Key,
 		Nodes:         s.directory.PeerAddresses,
+		Resolve:       s.directory.ResolvePeerAddress,
 		DownSince:     s.directory.DownSince,
 		OnStreamStart: s.procLimiter.useAllCores,
 		Logger:        s.opts.Logger,

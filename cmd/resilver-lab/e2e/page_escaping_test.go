@@ -62,6 +62,7 @@ func (hostileNode) RebuildHistory(context.Context) ([]model.Record, error) {
 
 func (hostileNode) Serving() state.Serving                                 { return state.Serving{} }
 func (hostileNode) IneligibleReason(context.Context, time.Duration) string { return "" }
+func (hostileNode) WhyNotJoined() string                                   { return "" }
 
 // TestPageShowsTextAsText checks that text from a server or user is never rendered as a command, an element or a
 // time, and that a server's text is shown only after authentication.
