@@ -119,10 +119,11 @@ type Service struct {
 	Status []string `yaml:"status"`
 }
 
-// Replication is the replication account to use if the live server has none stored.
+// Replication is the replication account to use if the live server has none stored, and this node's TLS files for it.
 type Replication struct {
 	User         string `yaml:"user"`
 	PasswordFile string `yaml:"password_file"`
+	TLS          TLS    `yaml:"tls"` // mysqld reads these files too
 }
 
 // Probe configures the health checks of the local server.

@@ -130,6 +130,14 @@ func (c *Config) checkMySQL(k *checker) {
 	if (m.Replication.User == "") != (m.Replication.PasswordFile == "") {
 		k.report("mysql.replication", "only one of user and password_file is set", "set both or neither")
 	}
+
+	files := m.Replication.TLS
+	k.requirePath("mysql.replication.tls.ca", files.CA, false)
+	k.requirePath("mysql.replication.tls.cert", files.Cert, false)
+	k.requirePath("mysql.replication.tls.key", files.Key, false)
+	if (files.Cert == "") != (files.Key == "") {
+		k.report("mysql.replication.tls", "only one of cert and key is set", "set both or neither")
+	}
 }
 
 func (c *Config) checkNode(k *checker) {
@@ -157,6 +165,9 @@ func (c *Config) checkArbiter(k *checker) {
 	}
 	if c.MySQL.Replication.PasswordFile != "" {
 		k.report("mysql.replication", "an arbiter must not hold a database password", "remove this section and its password file")
+	}
+	if c.MySQL.Replication.TLS.Key != "" {
+		k.report("mysql.replication.tls", "an arbiter must not hold a key for database logins", "remove this section and its key file")
 	}
 }
 

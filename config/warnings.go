@@ -1,6 +1,7 @@
 package config
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -50,6 +51,7 @@ func (c *Config) Warnings() Problems {
 	k.found = append(k.found, c.PasswordWarnings()...)
 	c.checkWebhookFileExists(k)
 	c.checkBackupFiles(k)
+	c.checkReplicationTLSFiles(k)
 	k.checkExecutable("node.on_role", c.Node.OnRole)
 	k.checkExecutable("mysql.service.start", c.MySQL.Service.Start)
 	k.checkExecutable("mysql.service.stop", c.MySQL.Service.Stop)
@@ -70,6 +72,32 @@ func (c *Config) PasswordWarnings() Problems {
 	}
 	k.found.sort()
 	return k.found
+}
+
+// checkReplicationTLSFiles reports the files of mysql.replication.tls that are missing or do not belong together. They
+// are only warnings, because the files may be in a datadir that the sidecar must first put back.
+func (c *Config) checkReplicationTLSFiles(k *checker) {
+	files := c.MySQL.Replication.TLS
+	for key, file := range map[string]string{"ca": files.CA, "cert": files.Cert, "key": files.Key} {
+		info, err := os.Stat(file)
+		switch path := "mysql.replication.tls." + key; {
+		case file == "":
+		case errors.Is(err, fs.ErrNotExist):
+			k.report(path, file+" does not exist, so resilver does not use it", "install the file so that mysqld can read it, or correct the path")
+			files.Cert = ""
+		case err == nil && !info.Mode().IsRegular():
+			k.report(path, file+" is not a regular file", "use the path of the PEM file")
+			files.Cert = ""
+		}
+	}
+	if files.Cert == "" {
+		return
+	}
+
+	// Only mysqld must be able to read the key.
+	if _, err := tls.LoadX509KeyPair(files.Cert, files.Key); err != nil && !errors.Is(err, fs.ErrPermission) {
+		k.report("mysql.replication.tls", "cert and key are not a usable pair: "+err.Error(), "use a PEM certificate and its unencrypted private key")
+	}
 }
 
 // checkExecutable reports a problem with the configuration key at path if its command, argv, does not name an

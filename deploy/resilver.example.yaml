@@ -50,6 +50,10 @@ mysql:
   replication:                  # fallback replication account
     user: ""                    # replication account to use if the server has none stored, is a MySQL server that is down, or is empty (`rebuild --provision`); empty: the stored account
     password_file: ""           # secret file with that account's password
+    tls:                        # this node's files for replication over TLS; they replace the stored paths whenever resilver configures replication; mysqld must be able to read them
+      ca: ""                    # CA certificate (PEM file) that verifies the source; empty: the path that this node or the other replicas use
+      cert: ""                  # client certificate (PEM file), for an account with REQUIRE X509; empty: the path that this node or the other replicas use
+      key: ""                   # private key (PEM file) of that certificate
 
 probe:
   interval: 1s                  # time between health checks of mysqld

@@ -183,7 +183,7 @@ func (r *Rebuild) recordServerConfig(ctx context.Context) error {
 // replication account instead: a node that rejoins the cluster, and an empty server that gets its first clone
 // (--provision).
 func (r *Rebuild) recordNextSource(ctx context.Context, liveSource mysql.SourceConfig) error {
-	next, err := r.withNewPrimaryAddress(r.opts.WithPassword(liveSource))
+	next, err := r.withNewPrimaryAddress(r.opts.WithCredentials(liveSource))
 	if err != nil {
 		return err
 	}

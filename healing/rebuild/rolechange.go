@@ -222,7 +222,7 @@ func (r *Rebuild) adoptSource(liveSource mysql.SourceConfig, stage policy.GuardS
 		return nil
 	}
 
-	next, err := r.withNewPrimaryAddress(r.opts.WithPassword(liveSource))
+	next, err := r.withNewPrimaryAddress(r.opts.WithCredentials(liveSource))
 	if err != nil {
 		return err
 	}

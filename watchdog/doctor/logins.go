@@ -40,7 +40,7 @@ func (f *Findings) checkReplicationLogins(facts Facts) {
 		case model.LoginRefused, model.LoginUnreachable:
 			failing = append(failing, attempt.to)
 			sameFailure := slices.DeleteFunc(slices.Clone(attempts), func(other loginAttempt) bool {
-				return other.to != attempt.to || other.Outcome != attempt.Outcome
+				return other.to != attempt.to || other.Outcome != attempt.Outcome || other.NoCertificate != attempt.NoCertificate
 			})
 			if sameFailure[0] == attempt {
 				f.warnFailedLogins(sameFailure)
@@ -70,6 +70,12 @@ func (f *Findings) warnFailedLogins(logins []loginAttempt) {
 	if first.Outcome == model.LoginUnreachable {
 		f.add(idLogins, admin.Warn, first.to, fmt.Sprintf("%s, because its mysqld is unreachable: %s", effect, first.Reason),
 			fmt.Sprintf("allow connections from %s to that address; if the address is wrong, set report_host and report_port on %s", joinNames(from), first.to))
+		return
+	}
+
+	if first.NoCertificate {
+		f.add(idLogins, admin.Warn, first.to, fmt.Sprintf("%s, because the login has no client certificate, unlike that of the other replicas: %s", effect, first.Reason),
+			model.ClientCertificateFix(joinNames(from)))
 		return
 	}
 

@@ -22,6 +22,13 @@ type LoginResult struct {
 	Outcome LoginOutcome `json:"outcome"`
 	User    string       `json:"user"`
 	Reason  string       `json:"why"` // why the login failed
+	// NoCertificate means that a refused login had no client certificate, although the cluster uses them.
+	NoCertificate bool `json:"no_certificate,omitempty"`
+}
+
+// ClientCertificateFix is the advice for nodes whose login has [LoginResult.NoCertificate].
+func ClientCertificateFix(nodes string) string {
+	return "set mysql.replication.tls.cert and mysql.replication.tls.key on " + nodes + ", and restart the sidecar"
 }
 
 // LoginOutcome classifies a [LoginResult]. An unrecognized value counts as [LoginUntested].

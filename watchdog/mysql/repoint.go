@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 
 	"resilver/watchdog/state"
 )
@@ -96,9 +97,19 @@ func (ss *session) repointMySQL(ctx context.Context, source SourceConfig) error 
 	if err := ss.stopReceiver(ctx, slowTimeout); err != nil {
 		return err
 	}
+	var change changeSourceOptions
+	change.add("SOURCE_HOST", source.Host)
+	change.add("SOURCE_PORT", source.Port)
+	change.add("SOURCE_USER", source.User)
+	change.add("SOURCE_PASSWORD", source.Password.Reveal())
+	if source.TLS { // the files may differ from the stored ones
+		change.addBool("SOURCE_SSL", true)
+		change.addIfSet("SOURCE_SSL_CA", source.TLSCA)
+		change.addIfSet("SOURCE_SSL_CERT", source.TLSCert)
+		change.addIfSet("SOURCE_SSL_KEY", source.TLSKey)
+	}
 	err = ss.exec(ctx, slowTimeout, "change replication source",
-		"CHANGE REPLICATION SOURCE TO SOURCE_HOST = ?, SOURCE_PORT = ?, SOURCE_USER = ?, SOURCE_PASSWORD = ? FOR CHANNEL ?",
-		source.Host, source.Port, source.User, source.Password.Reveal(), source.Channel)
+		"CHANGE REPLICATION SOURCE TO "+strings.Join(change.assignments, ", ")+" FOR CHANNEL ?", append(change.args, source.Channel)...)
 	if err != nil || applier.Running != state.ThreadStopped {
 		return redactPassword(err, source.Password)
 	}

@@ -178,12 +178,12 @@ func (p *planner) refuseEarlyCAStep(ctx context.Context) error {
 func RecoverCluster(cluster *bundle.Cluster, configuration string) error {
 	var name string
 	var arbiter bool
-	var replication struct{ User string }
+	var replicationUser string
 	err := errors.Join(
 		getKey(configuration, "cluster.name", &name),
 		getKey(configuration, "node.arbiter", &arbiter),
 		getKey(configuration, "node.virtual_ip", &cluster.VirtualIP),
-		getKey(configuration, "mysql.replication", &replication),
+		getKey(configuration, "mysql.replication.user", &replicationUser),
 		getKey(configuration, "policy.mode", &cluster.Mode),
 		getKey(configuration, "policy.failover", &cluster.Failover),
 		getKey(configuration, "policy.semi_sync", &cluster.SemiSync),
@@ -203,7 +203,7 @@ func RecoverCluster(cluster *bundle.Cluster, configuration string) error {
 	if cluster.Mode == config.ModeObserve {
 		cluster.Mode = ""
 	}
-	if replication.User == bundle.ReplicationUser {
+	if replicationUser == bundle.ReplicationUser {
 		cluster.Bootstrap = &bundle.Bootstrap{} // its Primary stays empty, because the cluster already has one
 	}
 	return nil

@@ -353,7 +353,12 @@ func localAddresses() (ips []net.IP) {
 // sets the configuration key mysql.replication, and adds the password file to p.credentialFiles.
 func (p *planner) setReplicationAccount(login Login) error {
 	p.credentialFiles[bundle.ReplicationFile] = login.Password.Reveal() + "\n"
-	return p.setConfigKey("mysql.replication", replicationValue(login.User))
+
+	// Set the keys one by one, because the section may also name this node's TLS files.
+	if err := p.setConfigKey("mysql.replication.password_file", bundle.ConfigDir+bundle.ReplicationFile); err != nil {
+		return err
+	}
+	return p.setConfigKey("mysql.replication.user", quote.YAML(login.User))
 }
 
 // replicationValue returns the YAML value of the configuration key mysql.replication, which names the replication user

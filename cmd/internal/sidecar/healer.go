@@ -71,6 +71,7 @@ func (s *Sidecar) preflightOptions(methods []method.Method) preflight.Options {
 		Preserve:          append([]string{"auto.cnf"}, cfg.Rebuild.Preserve...),
 		User:              cfg.MySQL.Replication.User,
 		Password:          s.replicationPassword,
+		TLS:               preflight.TLSFiles(cfg.MySQL.Replication.TLS),
 		FetchAccount:      s.peerPort.Client().ReplicationAccount,
 		FetchOrigin:       s.peerPort.Client().TransactionOrigin,
 		Dataless:          s.datalessGTIDs,

@@ -42,6 +42,8 @@ type Options struct {
 	// at each use, because it may change. It may be nil.
 	User     string
 	Password func() secret.Secret
+	// TLS replaces the paths in all replication settings that resilver configures or tests on this node.
+	TLS TLSFiles
 	// LastRestore returns the cluster's last restore, or nil. It may be nil.
 	LastRestore func() *state.Restore
 	// RemovedSettings returns the settings, such as the delay, of a source that resilver has removed from this replica

@@ -58,7 +58,7 @@ func (o *Options) nextSource(
 		if err != nil {
 			return current, err
 		}
-		choice.source, err = withAddress(o.WithPassword(current), primary.Observation.Address)
+		choice.source, err = withAddress(o.WithCredentials(current), primary.Observation.Address)
 		if err != nil {
 			return choice.source, err
 		}
@@ -74,6 +74,7 @@ func (o *Options) nextSource(
 		if choice.source, err = withAddress(*removed, primary.Observation.Address); err != nil {
 			return choice.source, err
 		}
+		choice.source.SourceTLS = o.TLS.applyTo(removed.SourceTLS)
 	} else if !hasSource && len(logins) > 0 {
 		source, err := o.newSourceConfig(ctx, self, primary, logins[0], others, tester)
 		if err != nil {
@@ -87,7 +88,12 @@ func (o *Options) nextSource(
 			return choice.source, nil
 		}
 	}
-	return choice.fallback(cmp.Or(others.queryErr, others.promotedErr))
+
+	source, err := choice.fallback(cmp.Or(others.queryErr, others.promotedErr))
+	if err != nil {
+		err = cmp.Or(o.explainRefusal(choice, others), err)
+	}
+	return source, err
 }
 
 func (o *Options) removedSettings() *mysql.SourceConfig {
@@ -224,8 +230,8 @@ func verifiesTLSWithoutCA(obs state.Observation) bool {
 
 // newSourceConfig builds the replication settings for a server that has no source, such as a former primary.
 //
-// It copies the TLS settings of the other replicas. Even if those use no TLS, it enables TLS when the primary offers
-// it. If the other replicas' settings are unknown, certificate verification follows the server's default.
+// It copies the TLS settings of the other replicas, with this node's own files. Even if those use no TLS, it enables TLS
+// when the primary offers it. If the other replicas' settings are unknown, certificate verification follows the server's default.
 func (o *Options) newSourceConfig(
 	ctx context.Context, self state.Observation, primary *model.PeerState, login mysql.Login, others replicaAccounts,
 	tester mysqld.LoginTester,
@@ -248,6 +254,11 @@ func (o *Options) newSourceConfig(
 	if err != nil {
 		return source, fmt.Errorf("ask for the TLS settings of the other replicas: %w", err)
 	}
+	for i, tls := range clusterTLS {
+		if tls.TLS { // the other nodes' paths need not exist here if this node has its own
+			clusterTLS[i] = o.TLS.applyTo(tls)
+		}
+	}
 	source.SourceTLS, err = strongestTLS(clusterTLS, self.Datadir)
 	if err != nil {
 		return source, err
@@ -258,11 +269,14 @@ func (o *Options) newSourceConfig(
 		source.TLSVerify = false // this server's version cannot verify a certificate without a CA
 	}
 	source.SourceTLS = mergeOwnTLS(source.SourceTLS, lastSeen.TLS, self.Datadir)
+	if !source.TLS {
+		source.TLSVerify = len(clusterTLS) == 0 && verifiesTLSWithoutCA(self) && verifiesTLSWithoutCA(primary.Observation)
+	}
+	source.SourceTLS = o.TLS.applyTo(source.SourceTLS)
 	if source.TLS {
 		return source, nil
 	}
 
-	source.TLSVerify = len(clusterTLS) == 0 && verifiesTLSWithoutCA(self) && verifiesTLSWithoutCA(primary.Observation)
 	source.TLS, err = tester.OffersTLS(ctx, source)
 	source.TLSVerify = source.TLSVerify && source.TLS
 	return source, err
@@ -317,7 +331,7 @@ func strongestTLS(candidates []model.SourceTLS, datadir string) (model.SourceTLS
 			return tls, nil
 		}
 	}
-	return model.SourceTLS{}, fmt.Errorf("%w: the other replicas verify their source's certificate with %s, which is missing: copy it from one of them",
+	return model.SourceTLS{}, fmt.Errorf("%w: the other replicas verify their source's certificate with %s, which is missing: copy it from one of them, or set mysql.replication.tls.ca",
 		errNoAccount, missingFile)
 }
 

@@ -85,11 +85,14 @@ func (o *Options) testReplicationLogin(
 	recorder := &recordingLoginTester{tester: tester}
 	_, err := o.nextSource(ctx, self, candidate, view, o.removedSettings(), recorder)
 
+	_, lacksCertificate := errors.AsType[*noCertificateError](err)
+
 	// One accepted account is enough, and one that might be accepted is no cause for alarm.
 	bestFirst := []model.LoginOutcome{model.LoginOK, model.LoginUntested, model.LoginUnreachable, model.LoginRefused}
 	for _, outcome := range bestFirst {
 		for _, login := range recorder.logins {
 			if login.Outcome == outcome {
+				login.NoCertificate = lacksCertificate && outcome == model.LoginRefused
 				return login
 			}
 		}

@@ -64,7 +64,7 @@ func (c *factCollector) checkReplicationAccount() {
 }
 
 // refusedLoginFix is the advice that follows a refused login.
-const refusedLoginFix = "; fix the replication account on the source, or the replica's credentials (those stored in mysqld, otherwise mysql.replication)"
+const refusedLoginFix = "; fix the replication account on the source, or the replica's credentials (those stored in mysqld, otherwise mysql.replication; a client certificate goes in mysql.replication.tls)"
 
 // ReceiverLoginFailure returns the error, with advice, if the source is refusing the login of a running replica's I/O
 // thread. Otherwise it returns "".
@@ -96,7 +96,7 @@ func (c *factCollector) sourceConfig() (source mysql.SourceConfig, err error) {
 		return source, err
 	}
 
-	source = c.checker.WithPassword(source)
+	source = c.checker.WithCredentials(source)
 	if source.Password.IsZero() {
 		return source, fmt.Errorf("%w: %s: set mysql.replication", errNoAccount, noPasswordReason)
 	}
@@ -114,6 +114,13 @@ func (o *Options) WithPassword(source mysql.SourceConfig) mysql.SourceConfig {
 		}
 	}
 	return source
+}
+
+// WithCredentials returns the settings that resilver configures in place of the stored ones in source. They have a
+// password (see [Options.WithPassword]), and the files in mysql.replication.tls.
+func (o *Options) WithCredentials(source mysql.SourceConfig) mysql.SourceConfig {
+	source.SourceTLS = o.TLS.applyTo(source.SourceTLS)
+	return o.WithPassword(source)
 }
 
 // LoginFailure tests the login to source, and returns the refusal with advice. It returns "" if the login succeeds or

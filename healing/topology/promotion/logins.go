@@ -32,7 +32,7 @@ func (c *Candidate) NoteLogin(node string, outcome model.LoginOutcome) {
 	case model.LoginRefused:
 		c.LoginFailed = cmp.Or(c.LoginFailed, Finding{
 			Reason: fmt.Sprintf("%s has refused the replication login of %s", c.Name, node),
-			Fix:    fmt.Sprintf("correct the replication password on %s or the account on %[2]s, then run `resilver doctor` on %[2]s to test it again", node, c.Name),
+			Fix:    fmt.Sprintf("correct the replication password or mysql.replication.tls on %s, or the account on %[2]s, then run `resilver doctor` on %[2]s to test it again", node, c.Name),
 		})
 	default:
 		c.LoginUntested = cmp.Or(c.LoginUntested, Finding{
