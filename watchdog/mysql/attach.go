@@ -78,9 +78,7 @@ func (s *Server) ReplicateFrom(ctx context.Context, source SourceConfig) error {
 		}
 
 		if ss.version.flavor == flavorMariaDB {
-			err := ss.exec(ctx, slowTimeout, "set gtid_slave_pos to gtid_current_pos",
-				"SET GLOBAL gtid_slave_pos = @@GLOBAL.gtid_current_pos")
-			if err != nil {
+			if err := ss.setResumePosition(ctx); err != nil {
 				return err
 			}
 		}

@@ -167,3 +167,37 @@ func (mariaDB) setExecutedGTIDs(ctx context.Context, ss *session, set string) (s
 	err = ss.exec(ctx, slowTimeout, "set gtid_slave_pos", "SET GLOBAL gtid_slave_pos = ?", gtids.Position().String())
 	return gtids.String(), err
 }
+
+// resumePosition returns the gtid_slave_pos from which a server continues as a replica, given its gtid_current_pos and
+// gtid_binlog_pos.
+//
+// gtid_current_pos ignores the binary log unless the server itself wrote the last transaction of a domain. It therefore
+// lacks a domain that an operator has left out of gtid_slave_pos, and the source would send that domain from its
+// beginning. In all other domains gtid_current_pos counts, because after a crash the binary log may have transactions
+// that InnoDB has lost.
+func resumePosition(current, logged gtidset.Set) gtidset.Set {
+	position := current.MariaDB()
+	for _, gtid := range logged.MariaDB() {
+		if _, found := current.LastInDomain(gtid.Domain); !found {
+			position = append(position, gtid)
+		}
+	}
+	return gtidset.FromMariaDB(position)
+}
+
+// setResumePosition sets gtid_slave_pos so that replication continues after all that the server has executed. It skips
+// a write that would change nothing, because that would wait for a global read lock.
+func (ss *session) setResumePosition(ctx context.Context) error {
+	r, err := ss.queryRow(ctx, "read the replication position",
+		"SELECT @@GLOBAL.gtid_slave_pos AS replicated, @@GLOBAL.gtid_current_pos AS executed, @@GLOBAL.gtid_binlog_pos AS logged")
+	if err != nil {
+		return err
+	}
+
+	position := resumePosition(r.mariadbGTIDs("executed"), r.mariadbGTIDs("logged"))
+	unchanged := position.Equal(r.mariadbGTIDs("replicated"))
+	if err := r.err(); err != nil || unchanged {
+		return err
+	}
+	return ss.exec(ctx, slowTimeout, "set gtid_slave_pos", "SET GLOBAL gtid_slave_pos = ?", position.String())
+}

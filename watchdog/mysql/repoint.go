@@ -123,8 +123,7 @@ func (ss *session) repointMySQL(ctx context.Context, source SourceConfig) error 
 }
 
 // repointMariaDB stops both replication threads, as MariaDB requires, and changes the source. Unless the server has
-// errant transactions, it then sets gtid_slave_pos to gtid_current_pos. It skips that write if the two are equal,
-// because the write would wait for a global read lock.
+// errant transactions, it continues after all that it has executed.
 func (ss *session) repointMariaDB(ctx context.Context, source SourceConfig, opts RepointOptions) error {
 	if err := ss.stopDespiteLocks(ctx); err != nil {
 		return err
@@ -132,15 +131,7 @@ func (ss *session) repointMariaDB(ctx context.Context, source SourceConfig, opts
 	if err := ss.configureSource(ctx, source); err != nil || opts.HasErrant {
 		return err
 	}
-
-	r, err := ss.queryRow(ctx, "read the replication position", "SELECT @@GLOBAL.gtid_slave_pos AS replicated, @@GLOBAL.gtid_current_pos AS executed")
-	if err != nil {
-		return err
-	}
-	if r.mariadbGTIDs("replicated").String() == r.mariadbGTIDs("executed").String() {
-		return r.err()
-	}
-	return ss.exec(ctx, slowTimeout, "set gtid_slave_pos to gtid_current_pos", "SET GLOBAL gtid_slave_pos = @@GLOBAL.gtid_current_pos")
+	return ss.setResumePosition(ctx)
 }
 
 // blockedAppliers lists the applier threads that wait for a metadata, table or row lock, or for a table flush.
