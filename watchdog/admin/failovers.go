@@ -48,7 +48,7 @@ func recentFailovers(consensus model.ConsensusState, now time.Time) []RecentFail
 			NeedsAck:             s.Failover.NeedsAck(),
 		}
 		if shown.NeedsAck {
-			shown.Fix = recoveryStep(s, consensus.History) + "; then run `resilver ack --data-loss` on any node (steps: docs/after-failover.md)"
+			shown.Fix = recoveryStep(s, consensus) + "; then run `resilver ack --data-loss` on any node (steps: docs/after-failover.md)"
 		}
 		out = append(out, shown)
 	}
@@ -56,13 +56,17 @@ func recentFailovers(consensus model.ConsensusState, now time.Time) []RecentFail
 }
 
 // recoveryStep returns advice on how to recover the transactions that were lost in the failover that change describes.
-// They exist only on the former primary, change.From. The advice depends on whether that node has come back, and on
-// whether a rebuild has since archived or discarded the transactions.
-func recoveryStep(change state.RoleChange, history []model.Record) string {
+// They exist only on the former primary, change.From. The advice depends on whether that node was removed or has come
+// back, and on whether a rebuild has since archived or discarded the transactions.
+func recoveryStep(change state.RoleChange, consensus model.ConsensusState) string {
 	const checkApplication = "check the application's last writes before the failover"
 
+	if len(consensus.Members) > 0 && !slices.Contains(consensus.Members, change.From) {
+		return checkApplication // the node was removed
+	}
+
 	// Only the former primary's first rebuild after the failover can have archived the lost transactions.
-	for _, r := range slices.Backward(history) {
+	for _, r := range slices.Backward(consensus.History) {
 		if r.Node != change.From || r.Started.Before(change.Failover.LastAliveAt.Time) {
 			continue
 		}

@@ -63,6 +63,8 @@ func FirstStartOf(view state.View, raft model.ConsensusState, notJoined []string
 		return wait("several nodes are writable: %s; run `SET GLOBAL read_only=ON` on all but the primary", strings.Join(writable, ", "))
 	case view.Primary != nil && len(withData)+len(unreachable) == 0:
 		return wait("no node has data any more; restore a backup into one volume, or also remove the state_dir volumes to start from scratch")
+	case view.Primary != nil && view.WasRemoved(view.Primary.Node, raft.Members):
+		return wait("the primary %s was removed; promote a replica, as `resilver status` there says; resilver does not initialize a new database", view.Primary.Node)
 	case view.Primary != nil:
 		return wait("the primary was %s; start it, or promote a replica by running `SET GLOBAL read_only=OFF` on it; resilver does not initialize a new database", view.Primary.Node)
 	case len(withData) == 1 && isStarting(withData[0]):

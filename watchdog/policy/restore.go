@@ -72,6 +72,8 @@ func (e *evaluator) checkRestoreCluster() {
 	switch {
 	case len(otherRelease) > 0:
 		refuse("these sidecars run another release of resilver: "+listOrNone(otherRelease), sameReleaseHint)
+	case view.WasRemoved(view.Primary.Node, e.in.Lease.Members):
+		refuse("the primary "+view.Primary.Node+" was removed, so it cannot be fenced", "first promote a replica; `resilver status` names the command")
 	case !primary.Fresh(e.in.Policy.MaxReportAge) && !e.fencedForOwnRestore():
 		refuse("the sidecar of the primary "+view.Primary.Node+" is unreachable, so the primary cannot be fenced",
 			fmt.Sprintf("run `systemctl start resilver` on %s; if that node is lost, first fail over with `resilver switch`", view.Primary.Node))

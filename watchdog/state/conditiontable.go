@@ -277,6 +277,7 @@ var (
 		message: "the primary[ {source}] has failed, and a failover[ to {node}] is in progress[ (transactions left to apply: {n})]",
 		hint:    "[resilver keeps retrying; if that fails, finish the promotion manually and run `resilver accept --role-only {object}` on any node]",
 	})
+	// FailoverBlocked has in N how many members the cluster had when the failover was checked; 0 without a quorum.
 	FailoverBlocked = register(conditionSpec{
 		id:      "not-failed-over",
 		traits:  replacesReason,

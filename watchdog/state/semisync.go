@@ -160,6 +160,9 @@ func (v View) withBlockedCommits(w Writes, maxAge time.Duration) Writes {
 			fixes = append(fixes, name+" is connected: if it does not acknowledge, check its disk and network")
 		}
 	}
+	if len(v.Nodes) == 1 {
+		fixes = append(fixes, "the cluster has no replica: "+AddServersHint)
+	}
 	fixes = append(fixes, lastResortHint(managed, primary))
 
 	blocked := Writes{Node: w.Node, Blocked: true, Hint: strings.Join(fixes, ". "),

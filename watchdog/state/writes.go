@@ -69,7 +69,7 @@ func WritesOf(v View, cluster ClusterRecord, maxAge time.Duration) Writes {
 	case v.Primary == nil:
 	case !cluster.Quorum:
 		w.Reason = fmt.Sprintf("%s was the primary when quorum was lost; if another node has been promoted since, the cluster has a split brain", w.Node)
-		w.Hint = "start the unreachable sidecars, or restore the network"
+		w.Hint = v.NoQuorumHint(cluster.Members)
 	case len(others) > 0:
 		other := v.Nodes[others[0]] // any further writer is reported once this one is fixed
 		w.Reason = other.Node + " is also writable (risk of split brain) and has no replicas"
@@ -133,7 +133,11 @@ func (v View) explainNoWrites(cluster ClusterRecord, maxAge time.Duration) Write
 	if c := v.whyNoFailover(maxAge); c.ID != "" {
 		return Writes{Reason: c.Message(), Hint: c.Hint()}
 	}
-	if w := v.explainPrimaryNotYetWritable(maxAge); w.Reason != "" {
+
+	// The primary's own sidecar completes a switchover or promotion, which a removed node never will.
+	needsPrimary := v.Primary.Stage() != StageLeaseExpiring && v.Primary.Restoring() == nil
+	abandoned := needsPrimary && v.WasRemoved(v.Primary.Node, cluster.Members)
+	if w := v.explainPrimaryNotYetWritable(maxAge); w.Reason != "" && !abandoned {
 		return w
 	}
 	return v.explainFailedPrimary(writable, readOnlySources, cluster, maxAge)

@@ -1,7 +1,6 @@
 package state
 
 import (
-	"slices"
 	"time"
 
 	"resilver/config/quote"
@@ -26,13 +25,13 @@ const (
 
 // primaryOutage classifies why the recorded primary is not seen to take writes.
 func (v View) primaryOutage(cluster ClusterRecord, maxAge time.Duration) outage {
-	n, inGossip := v.Nodes[v.Primary.Node]
+	n := v.Nodes[v.Primary.Node]
 	reported := n.ReportedState()
 	connected, disconnected := v.replicaConnections(maxAge)
 	mayBeRunning := reported.Has(NotListening) || reported.Has(ServerDown)
 
 	switch {
-	case !inGossip && !slices.Contains(cluster.Members, v.Primary.Node):
+	case v.WasRemoved(v.Primary.Node, cluster.Members):
 		return outageRemoved
 	case !n.Fresh(maxAge) && disconnected && !connected:
 		return outageHostDown
@@ -143,12 +142,21 @@ func (v View) restorePrimaryHint(cluster ClusterRecord, maxAge time.Duration) st
 // replacePrimaryHint returns the advice on how to make another server the primary. It advises waiting only if an
 // automatic failover will start. No failover starts while the primary's mysqld responds.
 func (v View) replacePrimaryHint(cluster ClusterRecord, maxAge time.Duration) string {
+	const promoteManually = "promote a replica manually or with your failover tool; automatic failover is not active (docs/failover.md)"
+
 	name := v.Primary.Node
+	removed := v.WasRemoved(name, cluster.Members)
 	switch {
-	case v.Primary.Lease == nil:
-		return "promote a replica manually or with your failover tool; automatic failover is not active (docs/failover.md)"
+	case !cluster.Quorum && v.Primary.Lease == nil:
+		return promoteManually + "; " + v.removeLostHint(cluster.Members)
 	case !cluster.Quorum:
-		return "restore the network and start the other sidecars; a failover needs a quorum of them"
+		return "restore the network and start the other sidecars; a failover needs a quorum of them; " + v.removeLostHint(cluster.Members)
+	case removed && v.Primary.Lease == nil:
+		return v.ManualPromotionHint()
+	case removed:
+		return "run `resilver switch` on a replica"
+	case v.Primary.Lease == nil:
+		return promoteManually
 	}
 
 	hintIfDown := "wait for the automatic failover, which starts after " + FormatDuration(v.Primary.Lease.FailoverAfter) + " without a response"
@@ -162,7 +170,7 @@ func (v View) replacePrimaryHint(cluster ClusterRecord, maxAge time.Duration) st
 	}
 
 	switch v.primaryOutage(cluster, maxAge) {
-	case outageRemoved, outageHostDown, outageServerDown:
+	case outageHostDown, outageServerDown:
 		return hintIfDown
 	case outageSocketLost:
 		return "run `" + ForceCommand + "` on any data node to promote a replica"

@@ -40,7 +40,7 @@ func TestWritesOf(t *testing.T) {
 		}, false, "", "it has no replicas", "`resilver open` on db1, or run `resilver accept --role-only db2`"},
 		"promoted beside the primary":                {func(v View) { promote(v, "db2") }, false, "db1", "db2 is also writable (risk of split brain) and has no replicas", "read_only=ON` on db2, or `resilver accept --role-only db2`"},
 		"an old one comes back":                      {func(v View) { restartWritable(v, "db2") }, false, "db1", "db2 is also writable", "SET GLOBAL read_only=ON"},
-		"the primary was removed":                    {func(v View) { delete(v.Nodes, "db1") }, false, "", "db1 was removed", "promote a replica"},
+		"the primary was removed":                    {func(v View) { delete(v.Nodes, "db1") }, false, "", "db1 was removed", "promote the replica"},
 		"nothing is recorded, and two accept writes": {func(v View) { v.Nodes["none"] = NodeView{}; restartWritable(v, "db2") }, false, "", "db1 and db2 are writable", "read_only=ON"},
 	} {
 		v := clusterWithRecord()
@@ -49,7 +49,7 @@ func TestWritesOf(t *testing.T) {
 			delete(v.Nodes, "none")
 			v.Primary = nil
 		}
-		got := WritesOf(v, ClusterRecord{Quorum: !c.lost}, time.Minute)
+		got := WritesOf(v, ClusterRecord{Quorum: !c.lost, Members: v.Names()}, time.Minute)
 		if got.Node != c.node || (got.Reason == "") != (c.reason == "") || !strings.Contains(got.Reason, c.reason) || !strings.Contains(got.Hint, c.cure) {
 			t.Errorf("%s: %+v, want %q, %q, %q", name, got, c.node, c.reason, c.cure)
 		}
@@ -73,7 +73,7 @@ func TestNoAdviceToMakeAFormerPrimaryWritable(t *testing.T) {
 		change(v, "db1", func(n *NodeView) { n.Writable = false }) // db3 still follows it
 		v.Primary = &PrimaryRecord{Node: "db2", ServerUUID: "uuid-db2"}
 		c.happens(v)
-		w := WritesOf(v, ClusterRecord{Quorum: true, FormerPrimaries: []string{"uuid-db1"}}, time.Minute)
+		w := WritesOf(v, ClusterRecord{Quorum: true, FormerPrimaries: []string{"uuid-db1"}, Members: v.Names()}, time.Minute)
 		if opens := strings.Contains(w.Hint, "on db1"); opens != c.opens || w.Hint == "" {
 			t.Errorf("%s: %s -> %s", name, w.Reason, w.Hint)
 		}

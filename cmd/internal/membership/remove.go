@@ -5,19 +5,36 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	"resilver/config/quote"
 	"resilver/gossip/peer"
 	"resilver/watchdog/admin"
 	"resilver/watchdog/model"
 	"resilver/watchdog/state"
+	"resilver/watchdog/sys/retry"
 )
+
+// adviceTimeout covers a round of a blocked failover, in which the removed nodes time out, and the next probe.
+const adviceTimeout = 10 * time.Second
 
 // Remove removes a node from the cluster, and rotates the gossip key because that node knows it. The node must be
 // down, unless req.Force is set. Force is meant for a node whose TLS key was stolen, because the thief can make that
 // node appear alive. With req.MajorityLost, Remove removes several nodes without a quorum, by forming a new Raft
 // cluster. It does not change the MySQL passwords that were stored on the node.
 func (r Roster) Remove(ctx context.Context, req admin.RemoveRequest, by, newGossipKey string) error {
+	if err := r.remove(ctx, req, by, newGossipKey); err != nil {
+		return err
+	}
+
+	// The operator's next `resilver status` should name the next step, and not this one again.
+	_ = retry.Until(ctx, adviceTimeout, adviceTimeout/100, func() (bool, error) {
+		return !r.Gossip.View().AdvicePredatesRemoval(r.Raft.State().Members), nil
+	})
+	return nil
+}
+
+func (r Roster) remove(ctx context.Context, req admin.RemoveRequest, by, newGossipKey string) error {
 	if err := peer.CheckName("node", req.Node); err != nil {
 		return admin.UsageErrorf("%s", err)
 	}

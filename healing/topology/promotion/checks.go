@@ -101,7 +101,10 @@ func (p *planner) checkConditions(c *Candidate) Finding {
 	s := c.state
 	s.Conditions = slices.DeleteFunc(slices.Clone(s.Conditions), func(found state.Condition) bool {
 		shared := found.ID == state.ObjectsMissing && c.SchemaDifference.Reason != ""
-		return shared || found.ID == state.CrashUnverified || found.ID == state.ErrantTransactions
+		// A node at a standby site is excluded so that the role stays at the main site. Once the primary is removed,
+		// the operator may choose it without restarting its sidecar, which would forget what the primary had.
+		chosen := found.ID == state.NotCandidate && p.Primary.Removed && p.Request.By != "" && p.Request.To == c.Name
+		return shared || chosen || found.ID == state.CrashUnverified || found.ID == state.ErrantTransactions
 	})
 
 	var blockers []state.Condition

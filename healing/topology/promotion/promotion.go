@@ -48,6 +48,8 @@ type Primary struct {
 	// Events is how many scheduled events are enabled, and Scheduler whether they run.
 	Events    int
 	Scheduler bool
+	// Removed is set if an operator has removed it from the cluster, so that it cannot return.
+	Removed bool
 	// Node is set in a switchover, after which the primary is a replica.
 	Node *Node
 }

@@ -201,7 +201,7 @@ func leaseRefused(refusal *model.Refusal) model.Guard {
 // checkPrimary fails unless the recorded primary is up and writable. A restart may discard this replica's relay log,
 // and without the primary that log may be the only copy of acknowledged commits.
 func (f *facts) checkPrimary() finding {
-	const hint = "restore the primary first; see `resilver status`"
+	const hint = "first get a writable primary; see `resilver status`"
 	switch record := f.cluster.Primary; {
 	case record == nil:
 		return finding{value: "none", reason: "the cluster has no recorded primary", hint: hint}

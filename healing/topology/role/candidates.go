@@ -112,6 +112,7 @@ func (p *failoverPlan) rankingInput() promotion.Cluster {
 			Zone:       p.view.Nodes[record.Node].Zone,
 			Events:     len(record.Lease.Events),
 			Scheduler:  record.Lease.Scheduler,
+			Removed:    p.wasRemoved(record.Node),
 		},
 	}
 	if last := p.lastSeen(); last != nil {

@@ -86,7 +86,7 @@ func (p *failoverPlan) checkNothingLost() (value, reason, hint string) {
 		return value, reason, hint
 	}
 
-	hint = p.restoreHint() + "; or " + p.loseHint()
+	hint = anyOf(p.restoreHint(), p.loseHint())
 	if p.missingGTIDs != "" {
 		return "incomplete", "promoting a replica would lose " + p.missingText(p.missingGTIDs) + "; " + p.missingReason.Reason, hint
 	}
@@ -95,6 +95,11 @@ func (p *failoverPlan) checkNothingLost() (value, reason, hint string) {
 
 // loseHint returns the advice to run the failover manually with --lose, which accepts data loss.
 func (p *failoverPlan) loseHint() string {
+	if p.candidate == "" { // --lose alone would be refused again
+		if hint := p.replacementHint(); hint != "" {
+			return hint
+		}
+	}
 	return "accept the loss with " + p.switchAdvice("", true) + " on any replica"
 }
 
@@ -111,7 +116,7 @@ func (p *failoverPlan) checkAcknowledged() (value, reason, hint string) {
 		return "the replicas have every commit", "", ""
 	}
 	if p.failoverSuspended() {
-		return "unprotected", "semi-sync did not protect the last commits on " + p.record.Node + ", so acknowledged writes may exist only there", p.restoreHint() + "; or " + lose
+		return "unprotected", "semi-sync did not protect the last commits on " + p.record.Node + ", so acknowledged writes may exist only there", anyOf(p.restoreHint(), lose)
 	}
 	if !p.semiSyncWasActive() {
 		return "semi-sync was off", "", ""
@@ -124,12 +129,10 @@ func (p *failoverPlan) checkAcknowledged() (value, reason, hint string) {
 	case len(missing) >= p.guaranteedCopies():
 		replicas, fixes := p.explainUnknownAcks(missing)
 		fixes = slices.Concat([]string{p.restoreHint()}, fixes, []string{lose})
-		return value, "acknowledged writes may exist only on the primary and on " + replicas, strings.Join(fixes, "; or ")
+		return value, "acknowledged writes may exist only on the primary and on " + replicas, anyOf(fixes...)
 	case p.missingGTIDs != "":
-		fixes := slices.DeleteFunc([]string{p.missingReason.Fix, p.restoreHint(), lose}, func(fix string) bool {
-			return fix == ""
-		})
-		return value, "promoting a replica would lose " + p.missingText(p.missingGTIDs) + " that may have been acknowledged; " + p.missingReason.Reason, strings.Join(fixes, "; or ")
+		hint = anyOf(p.missingReason.Fix, p.restoreHint(), lose)
+		return value, "promoting a replica would lose " + p.missingText(p.missingGTIDs) + " that may have been acknowledged; " + p.missingReason.Reason, hint
 	}
 	return value, "", ""
 }
@@ -152,6 +155,9 @@ func (p *failoverPlan) explainUnknownAcks(names []string) (replicas string, fixe
 	var described []string
 	for _, name := range names {
 		cause, fix := whyAcksAreUnknown(name, p.replicas[name])
+		if p.wasRemoved(name) {
+			cause, fix = "it was removed", ""
+		}
 		described = append(described, name+" ("+cause+")")
 		if fix != "" {
 			fixes = append(fixes, fix)

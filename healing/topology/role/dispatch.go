@@ -104,6 +104,12 @@ func (d *Dispatcher) dispatch(ctx context.Context, req model.SwitchoverRequest) 
 		return refusedRequest(req, "primary", "the sidecars have not agreed on a primary yet", "`resilver status` says why"), nil
 	case primary.Lease != nil && d.needsFailover(checkCtx, primary, req) && primary.Node != req.To:
 		return d.failOver(ctx, primary, req)
+	case d.View().WasRemoved(primary.Node, cluster.Members):
+		hint := "run `resilver status`, which names the replica to promote"
+		if primary.Lease == nil {
+			hint = d.View().ManualPromotionHint()
+		}
+		return refusedRequest(req, "primary", "the primary "+primary.Node+" was removed, so there can be no switchover", hint), nil
 	case primary.Node == req.To && !primary.ChangeInProgress():
 		return model.SwitchoverResult{From: primary.Node, To: primary.Node}, nil
 	}

@@ -54,8 +54,9 @@ func (r *Reconciler) monitorPrimary(ctx context.Context) {
 			continue
 		}
 
+		members := len(r.opts.Consensus.State().Members)
 		result, err := r.FailOver(ctx, model.SwitchoverRequest{})
-		blocked := blockedCondition(result, err)
+		blocked := r.blockedCondition(result, err)
 		if blocked.ID == "" {
 			r.reportFailoverError(ctx, record, err, &lastLogged)
 			interval = suspectInterval
@@ -63,6 +64,9 @@ func (r *Reconciler) monitorPrimary(ctx context.Context) {
 		}
 
 		blocked.Source = record.Node
+		if err == nil {
+			blocked.N = members
+		}
 		r.failoverCondition.Store(&blocked)
 		if ctx.Err() == nil && quote.Changed(&lastLogged, blocked.Object) {
 			r.opts.Logger.Error("the primary is unreachable, and automatic failover is blocked",
@@ -101,6 +105,7 @@ func (r *Reconciler) reportFailoverError(ctx context.Context, failed *state.Prim
 		r.failoverCondition.Store(&state.Condition{
 			ID:         state.FailoverBlocked,
 			Source:     failed.Node,
+			N:          len(r.opts.Consensus.State().Members),
 			Object:     "the last attempt on " + r.opts.Node + " ended with an error",
 			Quoted:     state.WholeLine(err.Error()),
 			CustomHint: "resilver keeps retrying; fix the error in the resilver log on " + r.opts.Node + ", or promote a replica manually (docs/failover.md)",
@@ -125,14 +130,14 @@ func (r *Reconciler) failoverDue(record *state.PrimaryRecord, liveness model.Liv
 
 // blockedCondition returns why a failover was refused. It returns the zero Condition if the failover was not refused,
 // or if the first refusal is that the primary is not dead.
-func blockedCondition(result model.SwitchoverResult, err error) state.Condition {
+func (r *Reconciler) blockedCondition(result model.SwitchoverResult, err error) state.Condition {
 	failing := model.Failing(result.Guards)
 	switch {
 	case errors.Is(err, model.ErrNoQuorum):
 		return state.Condition{
 			ID:         state.FailoverBlocked,
-			Object:     "there is no quorum of sidecars, so the primary may still be running behind a network partition",
-			CustomHint: noQuorumHint,
+			Object:     noQuorumReason,
+			CustomHint: r.opts.View().NoQuorumHint(r.opts.Consensus.State().Members),
 		}
 	case len(failing) > 0 && failing[0].ID != guardDead:
 		return state.Condition{ID: state.FailoverBlocked, Object: failing[0].Reason, CustomHint: failing[0].Hint}

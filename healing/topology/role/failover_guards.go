@@ -20,7 +20,7 @@ const (
 	guardFenced = "fenced"
 )
 
-const noQuorumHint = "start the unreachable sidecars or restore the network; if most nodes are lost for good, run `resilver node remove NODE... --majority-lost`, then `resilver switch`, on a surviving node"
+const noQuorumReason = "there is no quorum of sidecars, so the primary may still be running behind a network partition"
 
 // guards evaluates the safety checks of a failover, in display order.
 func (p *failoverPlan) guards() []model.Guard {
@@ -60,8 +60,13 @@ func (p *failoverPlan) forced() bool {
 }
 
 // switchAdvice returns, in backquotes, the command with which an operator performs this failover. node is the replica
-// to promote, and may be empty. If acceptLoss is true, the command includes --lose, which accepts data loss.
+// to promote, and may be empty. If acceptLoss is true, the command includes --lose, which accepts data loss. The
+// command repeats the operator's choices, because it would be refused again without them.
 func (p *failoverPlan) switchAdvice(node string, acceptLoss bool) string {
+	if p.request.By != "" {
+		node = cmp.Or(node, p.request.To)
+	}
+
 	quotedCommand := "resilver switch"
 	if node != "" {
 		quotedCommand += " " + quote.Shell(node)
@@ -69,18 +74,65 @@ func (p *failoverPlan) switchAdvice(node string, acceptLoss bool) string {
 	if p.request.Force || p.record.StepDown() != nil {
 		quotedCommand += " --force"
 	}
-	if acceptLoss {
+	if acceptLoss || p.request.AllowDataLoss {
 		quotedCommand += " --lose"
+	}
+	if len(p.request.Override) > 0 {
+		quotedCommand += " --override " + quote.Shell(strings.Join(p.request.Override, ","))
 	}
 	return "`" + quotedCommand + "`"
 }
 
-// restoreHint returns the advice to start or repair the old primary, which would make this failover unnecessary.
+// wasRemoved reports whether an operator has removed the node, which the primary record may still name.
+func (p *failoverPlan) wasRemoved(name string) bool {
+	return p.view.WasRemoved(name, p.consensus.Members)
+}
+
+// restoreHint returns the advice to start or repair the old primary, which would make this failover unnecessary. It
+// returns "" if that node was removed.
 func (p *failoverPlan) restoreHint() string {
-	if p.record.StepDown() != nil {
+	switch {
+	case p.wasRemoved(p.record.Node):
+		return ""
+	case p.record.StepDown() != nil:
 		return "repair " + p.record.Node
 	}
 	return "start " + p.record.Node
+}
+
+// anyOf joins alternative fixes, and leaves out the empty ones.
+func anyOf(fixes ...string) string {
+	return strings.Join(slices.DeleteFunc(fixes, func(fix string) bool { return fix == "" }), "; or ")
+}
+
+// replacementHint returns the complete command that replaces a removed primary. Nothing else can end that outage, so the
+// operator should not have to find the options one refusal at a time. It returns "" if the primary is still a member,
+// or if no replica is eligible.
+func (p *failoverPlan) replacementHint() string {
+	if !p.wasRemoved(p.record.Node) {
+		return ""
+	}
+
+	for _, replica := range p.ranking {
+		manual := *p
+		manual.request = model.SwitchoverRequest{By: "an operator", To: replica.Name}
+		if err := manual.chooseCandidate(); err != nil || manual.candidate == "" {
+			continue
+		}
+
+		prefix, suffix := "", ""
+		if _, reason, _ := manual.checkFenceable(); reason != "" {
+			manual.request.Override = []string{guardFenced}
+			prefix = "make sure that mysqld on " + p.record.Node + " is down, then "
+		}
+		_, unacknowledged, _ := manual.checkNothingLost()
+		_, stale, _ := manual.checkUpToDate()
+		if !manual.lossless() {
+			suffix = "; transactions that " + replica.Name + " has not received are lost"
+		}
+		return prefix + "run " + manual.switchAdvice("", unacknowledged != "" || stale != "") + " on " + replica.Name + suffix
+	}
+	return ""
 }
 
 // checkDead is the safety check that the primary has really failed. It returns the observed value and, on failure, the
@@ -116,10 +168,16 @@ func (p *failoverPlan) checkQuorum() (value, reason, hint string) {
 	}
 
 	value = fmt.Sprintf("%d of %d", answered, len(p.voters()))
-	if answered <= len(p.voters())/2 {
-		return value, "there is no quorum of sidecars, so the primary may still be running behind a network partition", noQuorumHint
+	remaining := slices.DeleteFunc(p.voters(), p.wasRemoved)
+	switch {
+	case answered > len(p.voters())/2:
+		return value, "", ""
+	case answered > len(remaining)/2:
+		removed := slices.DeleteFunc(p.voters(), func(name string) bool { return !p.wasRemoved(name) })
+		reason = "after the removal of " + strings.Join(removed, ", ") + ", only an operator can start it"
+		return value, reason, cmp.Or(p.replacementHint(), "run "+p.switchAdvice("", false)+" on any replica")
 	}
-	return value, "", ""
+	return value, noQuorumReason, p.view.NoQuorumHint(p.consensus.Members)
 }
 
 // checkAutomaticAllowed is the safety check that an automatic failover may start. It returns the observed value and, on
@@ -168,7 +226,10 @@ func pauseOf(pauses []model.Pause, node string) (model.Pause, bool) {
 // received the primary's state. The other is that the primary's sidecar is unreachable, and mysqld still answered
 // probes well after the last lease renewal. This check does not wait for the expiry; see oldPrimaryFenced.
 func (p *failoverPlan) checkFenceable() (value, reason, hint string) {
-	hint = "start " + p.record.Node + "; or make sure that its mysqld is down or read-only, then run `resilver switch --override fenced` on any replica"
+	overridden := *p
+	overridden.request.Override = append(slices.Clone(p.request.Override), guardFenced)
+	hint = anyOf(p.restoreHint(), "make sure that mysqld on "+p.record.Node+" is down or read-only, then run "+overridden.switchAdvice("", false)+" on any replica")
+
 	sinceProbeReply, answered := p.minAge(func(s model.Liveness) *time.Duration { return s.SinceProbeReply })
 	switch {
 	case p.record.StepDown() != nil:
@@ -202,12 +263,16 @@ func (p *failoverPlan) checkCandidate() (value, reason, hint string) {
 	}
 
 	var reasons []string
-	fixes := []string{p.restoreHint()}
+	fixes := []string{p.restoreHint(), p.replacementHint()}
 	if p.record.StepDown() != nil && !p.forced() {
 		fixes = append(fixes, "run `"+state.ForceCommand+"`, which also accepts a replica that has failed recently")
 	}
 	for _, replica := range p.ranking {
 		if p.request.To != "" && replica.Name != p.request.To {
+			continue
+		}
+		if p.wasRemoved(replica.Name) {
+			reasons = append(reasons, replica.Name+" was removed")
 			continue
 		}
 		obstacle := replica.FirstRefusal()
@@ -218,11 +283,9 @@ func (p *failoverPlan) checkCandidate() (value, reason, hint string) {
 			}
 		}
 		reasons = append(reasons, obstacle.Reason)
-		if obstacle.Fix != "" {
-			fixes = append(fixes, obstacle.Fix)
-		}
+		fixes = append(fixes, obstacle.Fix)
 	}
 
 	fixes = append(fixes, "promote a replica manually (docs/failover.md), and run `resilver accept --role-only NODE` on it")
-	return "none", "no replica is eligible (" + strings.Join(reasons, "; ") + ")", strings.Join(fixes, "; or ")
+	return "none", "no replica is eligible (" + strings.Join(reasons, "; ") + ")", anyOf(fixes...)
 }

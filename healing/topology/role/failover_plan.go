@@ -257,6 +257,7 @@ func (p *failoverPlan) chooseCandidate() error {
 		return err
 	}
 	p.ranking = ranking
+	p.candidate, p.hasEverything = "", false // a copy of the plan chooses again for another request
 
 	candidate := p.ranking.First(func(replica *promotion.Candidate) bool {
 		return replica.Eligible() && (p.request.To == "" || replica.Name == p.request.To)
@@ -320,6 +321,7 @@ func (p *failoverPlan) condition() state.Condition {
 	c := state.Condition{
 		ID:         state.FailoverBlocked,
 		Source:     p.record.Node,
+		N:          len(p.consensus.Members),
 		Object:     name + " has received transactions that no replica has applied, and its SQL thread is stalled",
 		CustomHint: "the failover continues when a long transaction ends or a lock is released (see `SHOW PROCESSLIST` on " + name + ")",
 	}

@@ -141,7 +141,7 @@ func (r *Reconciler) stepDownAutomatically(
 		return err
 	})
 
-	blocked = blockedCondition(result, err)
+	blocked = r.blockedCondition(result, err)
 	replaced := r.record().Node != r.opts.Node
 	switch {
 	case replaced, errors.Is(err, model.ErrStateChanged) && !fenced:

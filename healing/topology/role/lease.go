@@ -165,6 +165,8 @@ func (r *Reconciler) desiredLease(
 	case len(consensus.Members) == 0:
 		// Raft is not running on this node, for example because the disk is full. Change nothing.
 		return record.Lease, state.Condition{}
+	case len(consensus.Members) < MinLeaseMembers && len(consensus.DataNodes()) == 1:
+		return nil, failoverInactive("the cluster has no replica", state.AddServersHint)
 	case len(consensus.Members) < MinLeaseMembers:
 		return nil, failoverInactive(state.TooFewVoters, state.AddArbiterHint)
 	case record.Lease == nil && (!obs.Writable() || record.ServerUUID != obs.ServerUUID):

@@ -96,7 +96,16 @@ func withManagedSettings(record state.PrimaryRecord) state.PrimaryRecord {
 // semiSyncAfterFailover returns the semi-sync part of the primary record for the candidate that becomes the new
 // primary. That part says which replicas acknowledge commits, and how many of them a commit waits for.
 func (p *failoverPlan) semiSyncAfterFailover(candidate *promotion.Candidate) *state.ManagedSemiSync {
-	return semisync.AfterPromotion(p.record.SemiSync, semisync.Promotion{
+	current := p.record.SemiSync
+	if current != nil {
+		// The failed primary could not record that removed nodes no longer acknowledge.
+		current = current.Clone()
+		for i, entry := range current.Acknowledgers {
+			current.Acknowledgers[i].Leaving = entry.Leaving || p.wasRemoved(entry.Node)
+		}
+	}
+
+	return semisync.AfterPromotion(current, semisync.Promotion{
 		Candidate: candidate.Name,
 		Flavor:    candidate.Observation.Flavor,
 		Nodes:     len(p.dataNodes),

@@ -156,7 +156,7 @@ func (p *failoverPlan) earlierPositions() (positions []string) {
 // returns the observed value and, on failure, the reason and a fix. It fails if that replica lacks transactions that
 // were older than staleAfter at the failure. It also fails if the replica may have lost acknowledged rows in a crash.
 func (p *failoverPlan) checkUpToDate() (value, reason, hint string) {
-	hint = p.restoreHint() + "; or run " + p.switchAdvice("", true) + " on any replica to promote " + p.candidate + " and accept the data loss"
+	hint = anyOf(p.restoreHint(), "run "+p.switchAdvice("", true)+" on any replica to promote "+p.candidate+" and accept the data loss")
 	switch {
 	case p.staleGTIDs != "":
 		return "stale", "replication had stopped or fallen behind at least " + state.FormatDuration(staleAfter) + " before the failure, and " + p.candidate + " lacks " + p.missingText(p.staleGTIDs), hint

@@ -345,14 +345,17 @@ func (r *Reconciler) SetWritable(ctx context.Context, noMajority bool) error {
 		quorumErr := r.confirmRecord(ctx)
 		record := r.record()
 		obs := r.opts.Server.Observe(ctx)
+		view, members := r.opts.View(), r.opts.Consensus.State().Members
+		noQuorumHint := view.NoQuorumHint(members)
 
 		refuse := func(format string, args ...any) error {
 			return &model.Refusal{Guard: "primary", Reason: fmt.Sprintf(format, args...)}
 		}
 		switch {
 		case record != nil && record.Node != r.opts.Node && quorumErr != nil:
-			return refuse("the primary was %s when quorum was lost; if most nodes are lost for good, promote this node manually (docs/failover.md), "+
-				"and remove them with `resilver node remove NODE... --majority-lost`", record.Node)
+			return refuse("the primary was %s when quorum was lost; %s", record.Node, noQuorumHint)
+		case record != nil && record.Lease == nil && view.WasRemoved(record.Node, members):
+			return refuse("the primary %s was removed; %s", record.Node, view.ManualPromotionHint())
 		case record != nil && record.Node != r.opts.Node:
 			return refuse("the primary is %s; to promote this node, run `resilver switch %s`", record.Node, quote.Shell(r.opts.Node))
 		case !obs.Reachable:
@@ -365,7 +368,7 @@ func (r *Reconciler) SetWritable(ctx context.Context, noMajority bool) error {
 		case record.Restoring() != nil:
 			return refuse("%s: to abort that, run `resilver cancel`", record.RoleChange.Condition().Message())
 		case record.Stage() == state.StageDemoting, record.Stage() == state.StageLeaseExpiring:
-			return refuse("%s, and its result is unknown without quorum: start the unreachable sidecars, or remove lost nodes with `resilver node remove NODE... --majority-lost`", record.RoleChange.Condition().Message())
+			return refuse("%s, and its result is unknown without quorum: %s", record.RoleChange.Condition().Message(), noQuorumHint)
 		}
 
 		if err := r.checkSplitBrain(ctx); err != nil {
