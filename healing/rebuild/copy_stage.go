@@ -26,7 +26,7 @@ func (r *Rebuild) stage(ctx context.Context) error {
 	space := r.newSpaceMonitor(cancel)
 	var link donorLink
 	var watchers sync.WaitGroup
-	watchers.Go(func() { space.watch(ctx) })
+	watchers.Go(func() { space.Watch(ctx) })
 	watchers.Go(func() { r.watchDonor(ctx, &link, cancel) })
 	defer watchers.Wait()
 	defer cancel(nil)
@@ -43,7 +43,7 @@ func (r *Rebuild) stage(ctx context.Context) error {
 		}
 
 		stopWatching := watchMethod(ctx, func() error { return checkMethod(m.Name()) }, cancel)
-		err := r.stageWith(ctx, m, &link, space.wrapProgress(r.reportProgress))
+		err := r.stageWith(ctx, m, &link, space.WrapProgress(r.reportProgress))
 		stopWatching()
 		if err == nil {
 			return nil

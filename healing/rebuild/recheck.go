@@ -163,9 +163,9 @@ func (r *Rebuild) checkCloneUsable() policy.CheckResult {
 		// Require at least one free byte even if the configuration key rebuild.min_free is 0, so that a waiting
 		// clone is discarded when the disk is full.
 		space := r.newSpaceMonitor(nil)
-		space.minFree = func(total int64) int64 { return max(r.opts.MinFree(total), 1) }
-		_, err = space.headroom()
-		if errors.Is(err, errNoSpace) {
+		space.MinFree = func(total int64) int64 { return max(r.opts.MinFree(total), 1) }
+		_, err = space.Headroom()
+		if errors.Is(err, datadir.ErrNoSpace) {
 			return policy.CheckResultOf(err.Error(), nil)
 		}
 	}

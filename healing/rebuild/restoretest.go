@@ -9,6 +9,7 @@ import (
 
 	"resilver/healing/backup"
 	"resilver/healing/backup/store"
+	"resilver/healing/node/datadir"
 	"resilver/healing/node/sandbox"
 	"resilver/healing/rebuild/journal"
 	"resilver/watchdog/model"
@@ -148,7 +149,7 @@ func (r *Rebuild) isFaultOfData(err error) bool {
 	server, serverFailed := errors.AsType[*sandbox.ServerError](err)
 	_, rejected := errors.AsType[*sandbox.RejectedError](err)
 	switch {
-	case errors.Is(err, errCancelled), errors.Is(err, errNoSpace):
+	case errors.Is(err, errCancelled), errors.Is(err, datadir.ErrNoSpace):
 		return false
 	case errors.Is(err, backup.ErrDamaged), errors.Is(err, backup.ErrDiscarded), rejected:
 		return true

@@ -1,4 +1,4 @@
-package rebuild
+package datadir
 
 import (
 	"context"
@@ -32,8 +32,8 @@ func TestReserveIsKeptWhileCopying(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			ctx, cancel := context.WithCancelCause(t.Context())
 			d := &fakeDisk{free: keep + room, total: 100 << 30, rate: rate, started: time.Now()}
-			s := &spaceMonitor{dirs: []string{"/data"}, minFree: func(int64) int64 { return keep }, free: d.usage, cancel: cancel}
-			s.watch(ctx)
+			s := &SpaceMonitor{Dirs: []string{"/data"}, MinFree: func(int64) int64 { return keep }, Free: d.usage, Cancel: cancel}
+			s.Watch(ctx)
 			if over := d.freeNow() - keep; over < inFlightBytes/2 || over > inFlightBytes {
 				t.Errorf("at %d MiB/s: cancelled %d MiB above what must stay free", rate>>20, over>>20)
 			}
@@ -49,8 +49,8 @@ func TestReserveIsKeptWhileCopying(t *testing.T) {
 func TestSpaceIsAlsoCheckedByBytesReceived(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	d, reported := &fakeDisk{free: 300 << 20, total: 1 << 30, started: time.Now()}, int64(0)
-	s := &spaceMonitor{dirs: []string{"/data"}, minFree: func(int64) int64 { return 100 << 20 }, free: d.usage, cancel: cancel}
-	report := s.wrapProgress(func(done, _ int64) { reported = done })
+	s := &SpaceMonitor{Dirs: []string{"/data"}, MinFree: func(int64) int64 { return 100 << 20 }, Free: d.usage, Cancel: cancel}
+	report := s.WrapProgress(func(done, _ int64) { reported = done })
 	for range 2 {
 		for done := int64(1 << 20); done <= 90<<20 && ctx.Err() == nil; done += 1 << 20 {
 			d.free -= 1 << 20
@@ -71,8 +71,8 @@ func TestZeroMinFreeNeverCancelsTheClone(t *testing.T) {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		time.AfterFunc(time.Minute, func() { cancel(nil) })
 		d := &fakeDisk{total: 1 << 30, started: time.Now()}
-		s := &spaceMonitor{dirs: []string{"/data"}, minFree: func(int64) int64 { return 0 }, free: d.usage, cancel: cancel}
-		s.watch(ctx)
+		s := &SpaceMonitor{Dirs: []string{"/data"}, MinFree: func(int64) int64 { return 0 }, Free: d.usage, Cancel: cancel}
+		s.Watch(ctx)
 		if why := context.Cause(ctx); why != context.Canceled { //nolint:errorlint // it must be this cause, not a wrapper
 			t.Errorf("cancelled: %v", why)
 		}
