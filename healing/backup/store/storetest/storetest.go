@@ -26,6 +26,7 @@ import (
 
 	"resilver/config"
 	"resilver/watchdog/sys/testport"
+	"resilver/watchdog/sys/testtier"
 )
 
 // Bucket is the bucket that a Server has.
@@ -73,9 +74,11 @@ var binary = sync.OnceValues(func() (string, error) {
 	return strings.TrimSpace(string(path)), nil
 })
 
-// Start starts a server with an empty bucket, and stops it at the end of the test.
+// Start starts a server with an empty bucket, and stops it at the end of the test. Under `go test -short`, it skips the
+// test instead, because the first build of the server takes minutes.
 func Start(t testing.TB, opts Options) *Server {
 	t.Helper()
+	testtier.Integration(t)
 	s, err := Launch(t.TempDir(), opts)
 	if err != nil {
 		t.Fatal(err)
