@@ -104,9 +104,9 @@ func TestCommandLineOptionsExist(t *testing.T) {
 		"watchdog/mysql/binlog": series.Tool,
 	}
 	for dir, kind := range kinds {
-		literals(t, "../../"+dir, func(at, text string, _ ast.Decl, _ ast.Node) {
+		literals(t, "../../"+dir, func(at, text string, d ast.Decl, _ ast.Node) {
 			m := option.FindStringSubmatch(text)
-			if m == nil || strings.HasPrefix(m[1], "loose-") {
+			if m == nil || strings.HasPrefix(m[1], "loose-") || nameOf(d) == "upgradeToolOptions" { // those are not mysqld's
 				return
 			}
 			found++

@@ -106,3 +106,13 @@ func UnsupportedReason(flavor string, version int) string {
 	}
 	return ""
 }
+
+// mySQLLongTermSeries are the series that an upgrade of MySQL's data may not skip.
+var mySQLLongTermSeries = []int{800, 804, 907}
+
+// CanOpen reports whether a server of one release series, such as 1108, can use the data of another, if necessary after
+// it has upgraded that. No server can use the data of a later series.
+func CanOpen(flavor string, server, data int) bool {
+	skips := func(between int) bool { return data < between && between < server }
+	return data != 0 && data <= server && (flavor != mysql || !slices.ContainsFunc(mySQLLongTermSeries, skips))
+}

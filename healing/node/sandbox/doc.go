@@ -1,7 +1,8 @@
 // Package sandbox runs a temporary mysqld that no client can reach. It is used as a scratch server that receives a
 // clone (scratch.go, scratch_keyring.go), and to test-start a clone with the live server's options before the clone is trusted
 // (teststart.go). Both happen in the staging area, a directory next to the live datadir. It also serves a restored
-// backup (serve.go), and applies archived transactions to one (replay.go).
+// backup (serve.go), upgrades one to a later release series (upgrade.go), and applies archived transactions to one
+// (replay.go).
 //
 // The temporary mysqld runs as the datadir's owner and listens only on a Unix socket in a directory private to that
 // user. Every path that it can write to is inside its own directories, and it is never given a path of the live

@@ -42,7 +42,10 @@ type Options struct {
 
 	// firstSQL, if set, is run before the rest of the init file.
 	firstSQL secret.Secret
-	// replayOptions, if set, make the server one that replays archived transactions. They override all other options.
+	// noInitFile loads Extensions' plugins without writing them, or anything else, into the clone.
+	noInitFile bool
+	// replayOptions, if set, make the server one that upgrades a backup or replays archived transactions. They override
+	// all other options.
 	replayOptions []string
 	// settings, if set, override the option files.
 	settings *model.DataSettings

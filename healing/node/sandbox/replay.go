@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 
 	"resilver/config/secret"
@@ -86,21 +85,16 @@ func ReplayInDirectory(ctx context.Context, opts ServeOptions, datadir string, r
 	if err != nil {
 		return ReplayResult{}, err
 	}
-	options, err := home.replayOptions(datadir)
+	poolSize := home.replayMemory(datadir)
+	options, err := home.writingOptions(datadir, poolSize)
 	if err != nil {
-		return ReplayResult{}, errors.Join(err, os.RemoveAll(home.path))
+		return ReplayResult{}, home.finish(ctx, err)
 	}
 
 	result, err := replay.run(ctx, home.engine(), datadir, func(accountSQL secret.Secret) (*Server, error) {
-		return home.start(ctx, datadir, accountSQL, options...)
+		return home.start(ctx, datadir, accountSQL, slices.Concat(home.engine().replayOptions(poolSize), options)...)
 	})
-	if err == nil {
-		err = home.checkKeysUnchanged()
-	}
-	if _, hasLog := errors.AsType[*ServerError](err); hasLog && ctx.Err() == nil {
-		return ReplayResult{}, errors.Join(err, home.removeKeys())
-	}
-	if err := errors.Join(err, os.RemoveAll(home.path)); err != nil {
+	if err := home.finish(ctx, err); err != nil {
 		return ReplayResult{}, err
 	}
 	return result, nil

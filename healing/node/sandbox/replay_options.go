@@ -69,13 +69,17 @@ func checkNoFixedRewrite(ctx context.Context, commandLine CommandLine) error {
 	return err
 }
 
-// replayOptions returns the options of a replay without option files.
-func (h *serveHome) replayOptions(datadir string) ([]string, error) {
-	poolSize := replayMemory(datadir, func() int64 {
+// replayMemory returns the size of the buffer pool of a server that works through the data on this host.
+func (h *serveHome) replayMemory(datadir string) int64 {
+	return replayMemory(datadir, func() int64 {
 		spare, _ := SpareMemory(LiveMemory{})
 		return spare
 	})
-	options := append(h.engine().replayOptions(poolSize), h.engine().bareReplayOptions(poolSize, h.KeyFile != "")...)
+}
+
+// writingOptions returns the options of a server without option files that changes the data.
+func (h *serveHome) writingOptions(datadir string, poolSize int64) ([]string, error) {
+	options := append(h.engine().bareReplayOptions(poolSize, h.KeyFile != ""), "--innodb-buffer-pool-size="+strconv.FormatInt(poolSize, 10))
 	if h.Flavor == mariaDB.flavor {
 		return options, nil
 	}

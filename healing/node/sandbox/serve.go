@@ -28,10 +28,13 @@ const (
 
 // ServeOptions describes a temporary mysqld from which an operator reads a restored backup. It needs no live server.
 type ServeOptions struct {
-	Flavor string // mysql or mariadb
+	Flavor  string // mysql or mariadb
+	Version string // of the binary
 	// CommandLine names the binary and the datadir's owner. Its Args are the options that the data needs, such as its page
 	// size. No option file is read.
 	CommandLine CommandLine
+	// FileOptions, if set, reach the server in an option file of its own, because they may contain passwords.
+	FileOptions []string
 	// Settings, if set, are those of the backup's primary. CommandLine.Args override them.
 	Settings *model.DataSettings
 	// Paths may name the directories of the installation, such as plugin_dir. The binary's defaults apply otherwise.
@@ -129,12 +132,23 @@ func (h *serveHome) launchSpec(ctx context.Context, datadir string) (launchSpec,
 		return launchSpec{}, fmt.Errorf("prepare the temporary mysqld: %w", err)
 	}
 
+	firstOptions, err := h.firstOptions()
+	if err != nil {
+		return launchSpec{}, err
+	}
+
 	work, err := openWorkDir(h.area(), roleServe, datadir, h.CommandLine)
 	if err != nil {
 		return launchSpec{}, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(engine.outputPaths)) {
 		options = append(options, formatOption(name, work.paths.resolve(engine.outputPaths[name])))
+	}
+
+	if h.FileOptions != nil {
+		for _, name := range slices.Sorted(maps.Keys(engine.pluginOutputPaths)) {
+			options = append(options, formatOption("loose_"+name, work.paths.resolve(engine.pluginOutputPaths[name])))
+		}
 	}
 
 	work.timeZone = os.Getenv("TZ") // lets an operator supply the zone that a backup lacks
@@ -145,7 +159,7 @@ func (h *serveHome) launchSpec(ctx context.Context, datadir string) (launchSpec,
 	}
 
 	// A dump needs the largest packets, and may wait long for a slow reader.
-	argv := h.CommandLine.argv((&Options{Paths: h.Paths}).minimalOptions(), settings,
+	argv := h.CommandLine.argv(firstOptions, settings,
 		[]string{"--max-allowed-packet=1G", "--net-write-timeout=86400"},
 		withoutDroppedOptions(h.CommandLine.Args), keyOptions, options, engine.isolationOptions())
 	return launchSpec{role: roleServe, work: work, argv: argv, stallTimeout: serveStallTimeout, logger: h.Logger}, nil

@@ -81,9 +81,24 @@ func (h *serveHome) copyKeys(original, name string) (string, error) {
 	return h.write(name, data)
 }
 
-// removeKeys deletes the copies of the key files. A server reads them only when it starts.
-func (h *serveHome) removeKeys() error {
-	return errors.Join(os.RemoveAll(filepath.Join(h.path, keyCopyName)), os.RemoveAll(filepath.Join(h.path, keyPasswordCopyName)))
+// removeKeys deletes the copies of the key files and of the options. A server reads them only when it starts.
+func (h *serveHome) removeKeys() (err error) {
+	for _, name := range []string{keyCopyName, keyPasswordCopyName, optionFileName} {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(h.path, name)))
+	}
+	return err
+}
+
+// finish removes the directory after a server that has changed the data has exited. err is the result of its work. The log
+// that a [ServerError] names is kept.
+func (h *serveHome) finish(ctx context.Context, err error) error {
+	if err == nil {
+		err = h.checkKeysUnchanged()
+	}
+	if _, hasLog := errors.AsType[*ServerError](err); hasLog && ctx.Err() == nil {
+		return errors.Join(err, h.removeKeys())
+	}
+	return errors.Join(err, os.RemoveAll(h.path))
 }
 
 // withOriginalPaths replaces the paths of the key files' copies in a message of mysqld.

@@ -16,7 +16,10 @@ import (
 	"resilver/watchdog/sys/stall"
 )
 
-const readyInterval = 50 * time.Millisecond
+const (
+	readyInterval = 50 * time.Millisecond
+	systemPath    = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+)
 
 // Server is a running temporary mysqld. It dies with this process.
 type Server struct {
@@ -48,7 +51,7 @@ func startProcess(spec launchSpec) (*Server, error) {
 	cmd := exec.Command(spec.argv[0], spec.argv[1:]...)
 	cmd.Dir = "/"
 	cmd.Env = []string{
-		"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+		"PATH=" + systemPath,
 		"LC_ALL=C",
 		"TMPDIR=" + spec.work.paths.tmpDir(),
 	}

@@ -106,15 +106,19 @@ func FailureSummary(log string) string {
 
 // FirstErrors returns the first [ERROR] lines of a mysqld log, joined into one line. It leaves out "Aborting".
 func FirstErrors(log string) string {
-	var lines []string
+	lines := Errors(log)
+	return strings.Join(lines[:min(len(lines), maxErrorLines)], "; ")
+}
+
+// Errors returns the [ERROR] lines of a mysqld log, except "Aborting".
+func Errors(log string) (lines []string) {
 	for _, match := range errorLine.FindAllStringSubmatch(log, -1) {
 		code := match[1]
-		message := strings.TrimSpace(match[2])
-		if message != "Aborting" && len(lines) < maxErrorLines {
+		if message := strings.TrimSpace(match[2]); message != "Aborting" {
 			lines = append(lines, strings.TrimSpace(code+" "+message))
 		}
 	}
-	return strings.Join(lines, "; ")
+	return lines
 }
 
 // LastError returns the last [ERROR] line of a mysqld log other than "Aborting", or "" if there is none.

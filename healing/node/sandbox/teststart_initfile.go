@@ -19,6 +19,9 @@ const initFileName = "own.sql"
 // changes. writeInitFile returns the options that run the script, or nil if there is nothing to write. The options also
 // load the plugins first, because mysqld exits if an option file sets a variable of a plugin that is not loaded.
 func (o *Options) writeInitFile(work *workDir) ([]string, error) {
+	if o.noInitFile {
+		return o.Extensions.PluginLoadOptions(), nil
+	}
 	if len(o.Extensions) == 0 && o.Maintenance.IsZero() && o.firstSQL.IsZero() {
 		return nil, nil
 	}

@@ -77,8 +77,10 @@ func validationError(log string, exitErr error) error {
 	if _, exited := errors.AsType[*exec.ExitError](exitErr); !exited {
 		return exitErr
 	}
-	if match := unknownOption.FindStringSubmatch(log); match != nil {
-		return &OptionError{Name: nameIn(match), Unknown: true}
+	for _, match := range unknownOption.FindAllStringSubmatch(log, -1) {
+		if name := nameIn(match); !strings.HasPrefix(name, "loose_") { // which is only a warning
+			return &OptionError{Name: name, Unknown: true}
+		}
 	}
 
 	// A plugin that both an option file and mysql.plugin load is reported, but does no harm.
