@@ -89,7 +89,8 @@ func (b *Backup) faults(evidence model.BackupEvidence) (faults model.BackupFault
 	}
 
 	own := series.Of(b.ServerVersion)
-	if b.ClusterID == evidence.ClusterID && own != 0 && len(evidence.Series) > 0 && !slices.Contains(evidence.Series, own) {
+	canOpen := func(server int) bool { return series.CanOpen(b.Flavor, server, own) }
+	if b.ClusterID == evidence.ClusterID && own != 0 && len(evidence.Series) > 0 && !slices.ContainsFunc(evidence.Series, canOpen) {
 		faults = append(faults, model.BackupFault{Kind: model.FaultOtherSeries, Text: fmt.Sprintf(
 			"it is of %s %s, but the cluster runs %s; only `resilver restore --to DIR --mysqld PATH` with a server of %[2]s can read it",
 			series.Engine(b.Flavor), series.Format(own), series.Format(slices.Max(evidence.Series)))})

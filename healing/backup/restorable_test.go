@@ -124,13 +124,25 @@ func TestFindingsOfAnEncryptedBackupNameNoTable(t *testing.T) {
 	}
 }
 
-func TestBackupOfAnotherSeriesIsNotRestorable(t *testing.T) {
-	b := &Backup{Manifest: Manifest{ClusterID: "c1", Flavor: "mariadb", ServerVersion: "10.11.18-MariaDB"}}
-	if j := b.Judge(model.BackupEvidence{ClusterID: "c1", Series: []int{1011, 1108}}); !j.IsGood() {
-		t.Errorf("during the upgrade: %s", j.Faults)
-	}
-	if j := b.Judge(model.BackupEvidence{ClusterID: "c1", Series: []int{1108}}); j.IsUsable() || !strings.Contains(j.Faults.String(), "10.11, but the cluster runs 11.8") {
-		t.Errorf("after the upgrade: %s", j.Faults)
+func TestBackupIsRestorableOnTheSeriesThatCanUpgradeIt(t *testing.T) {
+	for _, c := range []struct {
+		flavor, version string
+		cluster         []int
+		wantFault       string
+	}{
+		{"mariadb", "10.11.18-MariaDB", []int{1011, 1108}, ""},
+		{"mariadb", "10.11.18-MariaDB", []int{1108}, ""},
+		{"mariadb", "10.6.21-MariaDB", []int{1108}, ""},
+		{"mariadb", "11.8.9-MariaDB", []int{1011}, "11.8, but the cluster runs 10.11"},
+		{"mysql", "8.0.43", []int{804}, ""},
+		{"mysql", "8.4.6", []int{907}, ""},
+		{"mysql", "8.0.43", []int{907}, "8.0, but the cluster runs 9.7"},
+	} {
+		b := &Backup{Manifest: Manifest{ClusterID: "c1", Flavor: c.flavor, ServerVersion: c.version}}
+		j := b.Judge(model.BackupEvidence{ClusterID: "c1", Series: c.cluster})
+		if j.IsUsable() != (c.wantFault == "") || !strings.Contains(j.Faults.String(), c.wantFault) {
+			t.Errorf("%s on %v: the faults are %q, want %q", c.version, c.cluster, j.Faults, c.wantFault)
+		}
 	}
 }
 

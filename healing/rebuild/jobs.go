@@ -22,6 +22,8 @@ type step struct {
 	// limits its total time. It is 0 if the step enforces its own limit or must run to completion.
 	deadline time.Duration
 	run      func(*Rebuild, context.Context) error
+	// needed, if set, is asked when the step's turn has come.
+	needed func(*Rebuild) bool
 }
 
 // job is a sequence of steps. The settle step is in no job, because it follows every outcome.
@@ -65,7 +67,7 @@ func (r *Rebuild) jobs() (cancellable, critical job) {
 		return append(cancellableJob.with(state.StepQuarantine, (*Rebuild).prepareStagingForBackup), r.keepStep()), nil
 
 	case kind == state.KindRestoreTest:
-		return r.stageBackupJob(), nil
+		return stageBackupJob(), nil
 
 	case kind == state.KindDrill: // the live data stays, so nothing needs saving
 		return cancellableJob.with(state.StepQuarantine, (*Rebuild).prepareStaging), nil
@@ -238,6 +240,9 @@ func (r *Rebuild) runSteps(ctx context.Context, steps job) error {
 		if r.repaired {
 			return nil
 		}
+		if s.needed != nil && !s.needed(r) {
+			continue
+		}
 		if err := r.runWatchedStep(ctx, s); err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)
 		}
@@ -261,7 +266,7 @@ func (r *Rebuild) runWatchedStep(ctx context.Context, s step) error {
 		var stop func()
 		ctx, stop = r.cancelOnPrimaryChange(ctx)
 		defer stop()
-	case state.StepStage, state.StepPrepare, state.StepChown, state.StepReplay, state.StepTestStart:
+	case state.StepStage, state.StepPrepare, state.StepChown, state.StepUpgrade, state.StepReplay, state.StepTestStart:
 		var stop func()
 		ctx, stop = r.cancelOnFatalRoleChange(ctx)
 		defer stop()

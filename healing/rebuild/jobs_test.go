@@ -32,7 +32,7 @@ func TestStepDeadlineIsPausedDuringComparison(t *testing.T) {
 		r := &Rebuild{log: slog.New(slog.DiscardHandler), opts: &Options{Options: preflight.Options{Instance: mysqld.Instance{StateDir: t.TempDir()}}, Checksum: ChecksumFull, Failpoint: func(string) {}, OnStep: func(state.Step, time.Duration) {}}}
 		for _, compared := range []time.Duration{0, 10 * time.Hour} {
 			began := time.Now()
-			err := r.runStep(t.Context(), step{state.StepTestStart, 30 * time.Minute, func(r *Rebuild, ctx context.Context) error {
+			err := r.runStep(t.Context(), step{name: state.StepTestStart, deadline: 30 * time.Minute, run: func(r *Rebuild, ctx context.Context) error {
 				time.Sleep(20 * time.Minute)
 				r.deadline.pause()
 				time.Sleep(compared)

@@ -14,6 +14,7 @@ import (
 	"resilver/watchdog/gtidset"
 	"resilver/watchdog/model"
 	"resilver/watchdog/policy"
+	"resilver/watchdog/series"
 	"resilver/watchdog/state"
 )
 
@@ -25,19 +26,36 @@ import (
 // restoreJobs returns the steps of a restore; see [Rebuild.jobs].
 func (r *Rebuild) restoreJobs() (cancellable, critical job) {
 	fence := step{name: state.StepFence, deadline: fenceTimeout, run: (*Rebuild).fenceCluster}
-	return append(r.stageBackupJob(), fence), swapJob.without(state.StepAttach).with(state.StepVerify, (*Rebuild).promoteRestored)
+	return append(stageBackupJob(), fence), swapJob.without(state.StepAttach).with(state.StepVerify, (*Rebuild).promoteRestored)
 }
 
 // stageBackupJob returns the steps that make test-started data from a backup. A restore test runs only these.
-func (r *Rebuild) stageBackupJob() job {
-	steps := cancellableJob.without(state.StepPrepare).
+func stageBackupJob() job {
+	return cancellableJob.without(state.StepPrepare).
 		with(state.StepPreflight, (*Rebuild).preflightRestore).
 		with(state.StepQuarantine, (*Rebuild).prepareStaging).
-		with(state.StepStage, (*Rebuild).unpackBackup)
-	if r.journal.Restore.Backup.Replay != nil {
-		return steps.insert(state.StepTestStart, step{name: state.StepReplay, run: (*Rebuild).replay})
+		with(state.StepStage, (*Rebuild).unpackBackup).
+		insert(state.StepTestStart, step{name: state.StepUpgrade, run: (*Rebuild).upgradeBackup, needed: (*Rebuild).backupIsOfEarlierSeries}).
+		insert(state.StepTestStart, step{name: state.StepReplay, run: (*Rebuild).replay, needed: (*Rebuild).restoreHasReplay})
+}
+
+func (r *Rebuild) restoreHasReplay() bool { return r.journal.Restore.Backup.Replay != nil }
+
+func (r *Rebuild) backupIsOfEarlierSeries() bool {
+	return series.Of(r.journal.Restore.Backup.ServerVersion) < series.Of(r.facts.Self.Version)
+}
+
+// upgradeBackup upgrades the unpacked backup to the series of this node's mysqld.
+func (r *Rebuild) upgradeBackup(ctx context.Context) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer r.watchFreeSpace(ctx, cancel)()
+
+	if err := sandbox.UpgradeClone(ctx, r.sandboxOptions(), r.journal.Staged.Path); err != nil {
+		return r.explainTestStartError(ctx, err)
 	}
-	return steps
+	r.log.Info("backup upgraded", "from", r.journal.Restore.Backup.ServerVersion, "to", r.facts.Self.Version)
+	return nil
 }
 
 // preflightRestore evaluates the safety checks again under the lease, and journals the live server's configuration.
@@ -101,7 +119,7 @@ func (r *Rebuild) unpackBackup(ctx context.Context) error {
 
 // findBackup returns the backup to unpack. For a replay, it also finds and holds the segments.
 func (r *Rebuild) findBackup(ctx context.Context) (*backup.Backup, error) {
-	if r.journal.Restore.Backup.Replay == nil {
+	if !r.restoreHasReplay() {
 		return backup.Find(ctx, r.opts.BackupConfig.WithIdentity(r.plan.Identity), r.journal.Restore.Ref)
 	}
 	if err := r.planReplay(ctx); err != nil {

@@ -148,13 +148,15 @@ func (r *Rebuild) readBack(ctx context.Context, test *backup.Test) error {
 func (r *Rebuild) isFaultOfData(err error) bool {
 	server, serverFailed := errors.AsType[*sandbox.ServerError](err)
 	_, rejected := errors.AsType[*sandbox.RejectedError](err)
+	_, notUpgraded := errors.AsType[*sandbox.UpgradeError](err)
 	switch {
 	case errors.Is(err, errCancelled), errors.Is(err, datadir.ErrNoSpace):
 		return false
 	case errors.Is(err, backup.ErrDamaged), errors.Is(err, backup.ErrDiscarded), rejected:
 		return true
 	}
-	return !r.methodFacts.Encrypted && (errors.Is(err, mysql.ErrUnreadable) || serverFailed && server.GaveUp() && r.journal.At(state.StepReplay))
+	gaveUp := serverFailed && server.GaveUp() && (r.journal.At(state.StepUpgrade) || r.journal.At(state.StepReplay))
+	return !r.methodFacts.Encrypted && (errors.Is(err, mysql.ErrUnreadable) || notUpgraded || gaveUp)
 }
 
 func (r *Rebuild) noteTested(change func(*model.TestedPeriod)) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/series"
 	"resilver/watchdog/state"
 )
 
@@ -30,6 +31,12 @@ type RestorePlan struct {
 	// Others are the nodes that are rebuilt afterwards. Unreachable lists those of them that are down now.
 	Others      []string `json:"others" api:"always"`
 	Unreachable []string `json:"unreachable" api:"always"`
+	// Series is the release series that Node runs, such as "MariaDB 11.8". OnOtherSeries lists those of Others that cannot be
+	// rebuilt until they run it too.
+	Series        string   `json:"series,omitempty"`
+	OnOtherSeries []string `json:"on_other_series,omitempty"`
+	// UpgradesBackup means that the backup is of an earlier series.
+	UpgradesBackup bool `json:"upgrades_backup,omitempty"`
 	// OtherCluster means that another cluster made the backup. That may be a predecessor of the same name.
 	OtherCluster bool `json:"other_cluster"`
 	// Discards is how many transactions the primary has that the restored data lacks, or nil if that is unknown.
@@ -69,9 +76,17 @@ func NewRestorePlan(
 	plan.OtherCluster = b.Cluster != plan.Cluster || b.ClusterID != "" && b.ClusterID != cluster.ClusterID
 
 	plan.Others = slices.DeleteFunc(cluster.DataNodes(), func(node string) bool { return node == plan.Node })
+	own := series.Of(view.Nodes[self].Version)
+	if own != 0 {
+		plan.Series, plan.UpgradesBackup = series.Name(b.Flavor, own*100), series.Of(b.ServerVersion) < own
+	}
 	for _, name := range plan.Others {
-		if n := view.Nodes[name]; !n.Fresh(maxReportAge) || !n.Reachable {
+		n := view.Nodes[name]
+		if !n.Fresh(maxReportAge) || !n.Reachable {
 			plan.Unreachable = append(plan.Unreachable, name)
+		}
+		if theirs := series.Of(n.Version); own != 0 && theirs != 0 && theirs != own {
+			plan.OnOtherSeries = append(plan.OnOtherSeries, name)
 		}
 	}
 

@@ -17,7 +17,7 @@ const (
 	FaultTestFailed  FaultKind = "test-failed"  // a restore test could not start mysqld on it, or replay it
 	FaultDamaged     FaultKind = "damaged"      // it does not match its checksum
 	FaultHole        FaultKind = "hole"         // only of a segment: it follows a transaction that the archive lacks
-	FaultOtherSeries FaultKind = "other-series" // no replica runs its release series
+	FaultOtherSeries FaultKind = "other-series" // no replica can use or upgrade its release series
 	FaultCold        FaultKind = "cold-storage" // a rule of the bucket has moved it to a storage class such as Glacier
 )
 
@@ -49,7 +49,7 @@ type BackupEvidence struct {
 	ClusterID string
 	// Drifts has the periods in which each donor may have had wrong rows.
 	Drifts map[string][]Drift
-	// Series lists the release series that the cluster can restore, such as 1011. It is empty if they are unknown.
+	// Series lists the release series on which the cluster can restore, such as 1011. It is empty if they are unknown.
 	Series []int
 	// LastTest is the ID of the last restore test, which has written into the store what it found.
 	LastTest string
@@ -57,8 +57,8 @@ type BackupEvidence struct {
 
 // BackupEvidenceOf returns what the cluster knows against its backups.
 //
-// A restore runs on a replica, so the backup must be of a replica's series. It may not be older than the primary's either,
-// because a server cannot be relied on to replay the binary logs of a later series.
+// A restore runs on a replica. One of an earlier series than the primary's does not count, because a server
+// cannot be relied on to replay the binary logs of a later series.
 func BackupEvidenceOf(cluster ConsensusState, view state.View) BackupEvidence {
 	e := BackupEvidence{ClusterID: cluster.ClusterID, Drifts: cluster.Backups.Drifts}
 	if test := cluster.Backups.Test; test != nil {

@@ -438,10 +438,10 @@ var guardTable = []GuardSpec{
 	{
 		ID:        "backup",
 		For:       kinds{restore, restoreTest},
-		Want:      "the same release series and startup options",
+		Want:      "a release series that the node can use or upgrade, and the same startup options",
 		CheckedAt: atStart,
 		PassesIf:  "the node's mysqld can be the primary on the backup's data",
-		Hint:      "change the option files on all nodes, or choose another backup; to get at single tables, use `resilver restore --to DIR --serve`",
+		Hint:      "choose another backup, or give all nodes the release series and options that this one needs; to get at single tables, use `resilver restore --to DIR --serve`",
 	},
 	{
 		ID:        "wipe-first",

@@ -1,9 +1,11 @@
 package policy
 
 import (
+	"fmt"
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/series"
 	"resilver/watchdog/state"
 )
 
@@ -48,6 +50,18 @@ func (e *evaluator) checkRestoreTest() {
 	e.require(id, reason == "", textOrNone(reason), reason)
 }
 
+// checkCanTestBackup also keeps a node from replaying the logs of a later series. Its failure would count against them.
+func (e *evaluator) checkCanTestBackup() {
+	primary := e.localRole.Primary
+	own, ofPrimary := series.Of(e.in.Facts.Self.Version), series.Of(e.in.View.Nodes[primary].Version)
+	if own >= ofPrimary {
+		e.fromResult("backup", e.in.Facts.Backup)
+		return
+	}
+	reason := fmt.Sprintf("%s runs %s, and the primary %s already %s", e.node(), series.Format(own), primary, series.Format(ofPrimary))
+	e.require("backup", false, "refused", reason).Hint = "upgrade " + e.node() + ", or run `resilver backup test` on an upgraded replica"
+}
+
 func (e *evaluator) checkRestoreTestFacts() {
 	facts := e.in.Facts
 	if facts == nil {
@@ -59,7 +73,7 @@ func (e *evaluator) checkRestoreTestFacts() {
 	}
 
 	e.pass("server", "responding").Want = "responding"
-	e.fromResult("backup", facts.Backup)
+	e.checkCanTestBackup()
 	e.fromResult("staging-place", facts.Staging)
 	if guard := e.fromResult("encryption", facts.Encrypted); guard.Verdict != model.Pass {
 		guard.Hint = "run `resilver backup test` on " + e.in.Restore.Node + ", which made the backup, while that is a replica"

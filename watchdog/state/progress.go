@@ -24,6 +24,9 @@ const (
 // StepKeep follows [StepTestStart] in a backup. It saves the clone in backup.store or in the directory of --to.
 const StepKeep Step = "keep"
 
+// StepUpgrade follows [StepChown] in a restore and a restore test, if the backup is of an earlier release series.
+const StepUpgrade Step = "upgrade"
+
 // StepReplay precedes [StepTestStart] in a point-in-time restore and a restore test. It applies archived transactions.
 const StepReplay Step = "replay"
 

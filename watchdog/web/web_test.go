@@ -383,7 +383,7 @@ func TestPageDescribesEveryRebuildStep(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, step := range append(state.Steps(), state.StepWipe, state.StepRepair, state.StepKeep, state.StepRewind, state.StepReplay, state.StepFence) {
+	for _, step := range append(state.Steps(), state.StepWipe, state.StepRepair, state.StepKeep, state.StepRewind, state.StepUpgrade, state.StepReplay, state.StepFence) {
 		if !strings.Contains(string(text), "\n  "+string(step)+": [") {
 			t.Errorf("step %s has no words", step)
 		}

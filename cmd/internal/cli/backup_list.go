@@ -27,9 +27,10 @@ SIZE is the space that a restore needs. ENCRYPTED is "age" if a restore needs an
 identity, and "tables" if a server needs a keyring to read the data. A backup
 that is HELD does not expire. One whose KIND says "incomplete" lacks the rows of
 some non-InnoDB tables. FAULTS are what is known against a backup: "drift" of
-its donor, "damaged", "test-failed", in "cold-storage", or "other-series" than
-this host's mysqld. KEPT says until when a backup stays as the weekly or monthly
-one. CLUSTER has the start of the cluster's ID if several have the same name.
+its donor, "damaged", "test-failed", in "cold-storage", or an "other-series"
+that this host's mysqld cannot upgrade. KEPT says until when a backup stays as
+the weekly or monthly one. CLUSTER has the start of the cluster's ID if several
+have the same name.
 
 With backup.archive_binlogs, each timeline's restorable window follows: the
 period to which "resilver restore --time" can restore.`

@@ -166,6 +166,9 @@ func printRestorePlan(w io.Writer, plan admin.RestorePlan, target *backup.Target
 	if len(b.Faults) > 0 {
 		safeFprintf(w, "WARNING: backup %s: %s.\n", b.ID, b.Faults)
 	}
+	if plan.UpgradesBackup {
+		safeFprintf(w, "The backup is of %s, and is upgraded to %s after it has been unpacked.\n", serverVersionText(b.Flavor, b.ServerVersion), plan.Series)
+	}
 	if b.Cluster != plan.Cluster {
 		safeFprintf(w, "WARNING: the backup is of another cluster, %s.\n", b.Cluster)
 	} else if plan.OtherCluster {
@@ -182,6 +185,9 @@ func printRestorePlan(w io.Writer, plan admin.RestorePlan, target *backup.Target
 	safeFprintf(w, "  4. The other nodes are rebuilt one at a time, unless they are paused, delayed or filtered: %s.\n", strings.Join(plan.Others, ", "))
 	if len(plan.Unreachable) > 0 {
 		safeFprintf(w, "     Down now, and rebuilt on return: %s.\n", strings.Join(plan.Unreachable, ", "))
+	}
+	if len(plan.OnOtherSeries) > 0 {
+		safeFprintf(w, "     WARNING: out of service until you install %s there, as on %s: %s.\n", plan.Series, plan.Node, strings.Join(plan.OnOtherSeries, ", "))
 	}
 
 	discarded := "all transactions since " + since

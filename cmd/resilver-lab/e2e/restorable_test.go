@@ -187,17 +187,17 @@ func TestBackupsWithoutTheArchiveHealThemselves(t *testing.T) {
 	c.requireRestoresStock(t)
 }
 
-// TestBackupOfAnotherSeriesGetsANewOne changes the manifest, because the nodes of a lab run one release series.
+// TestBackupOfAnotherSeriesGetsANewOne changes the manifest to what a backup from an abandoned upgrade would have.
 func TestBackupOfAnotherSeriesGetsANewOne(t *testing.T) {
 	c := upWithStock(t, lab.MariaDB, true)
 	c.pause(t)
 	manifests, err := filepath.Glob(c.store + "/*/manifest.json")
 	must(t, err)
 	for _, path := range manifests {
-		text := regexp.MustCompile(`"server_version": "[^"]*"`).ReplaceAllString(readFileOrError(path), `"server_version": "10.6.21-MariaDB"`)
+		text := regexp.MustCompile(`"server_version": "[^"]*"`).ReplaceAllString(readFileOrError(path), `"server_version": "11.8.9-MariaDB"`)
 		must(t, os.WriteFile(path, []byte(text), 0o600))
 	}
-	c.awaitStatusWith(t, time.Minute, "no good backup is left", "is of MariaDB 10.6", "is not restorable until")
+	c.awaitStatusWith(t, time.Minute, "no good backup is left", "is of MariaDB 11.8", "is not restorable until")
 	requireResult(t, c.Node(2), 0, []string{"other-series", "none: see below"}, "backup", "list", "--config", c.Node(2).Config)
 	c.requireHealsItself(t)
 	c.requireRestoresStock(t, "--time", "latest")

@@ -42,7 +42,7 @@ func restoredBytes(b *model.BackupSummary, presentBytes int64) int64 {
 // whyCannotRestore returns why this node's mysqld cannot be the primary on the backup's data, or "".
 func (c *factCollector) whyCannotRestore(b *model.BackupSummary) (string, error) {
 	self := c.facts.Self
-	if b.Flavor != self.Flavor || series.Of(b.ServerVersion) != series.Of(self.Version) {
+	if b.Flavor != self.Flavor || !series.CanOpen(self.Flavor, series.Of(self.Version), series.Of(b.ServerVersion)) {
 		return fmt.Sprintf("the backup is of %s %s, but %s runs %s %s", b.Flavor, b.ServerVersion, c.checker.Node, self.Flavor, self.Version), nil
 	}
 	if !self.LogBin {
