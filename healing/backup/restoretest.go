@@ -71,30 +71,9 @@ func (t *Test) Oldest(ctx context.Context) (_ model.BackupSummary, found bool, _
 	return summary, true, err
 }
 
-func (t *Test) plan(ctx context.Context, b Judged) (summary model.BackupSummary, _ error) {
-	timeline, err := t.Repository.NewestTimeline(ctx, b.ClusterID)
-	continues := timeline != nil && slices.ContainsFunc(timeline.Backups(), func(other *Backup) bool { return other.dir == b.dir })
-	if continues {
-		continues, err = timeline.continuesFrom(ctx, b.Backup)
-	}
-	if err != nil {
-		return summary, err
-	}
-
-	readable := []error{b.CheckReadable(ctx)}
-	rec := withoutReplay(b)
-	if continues {
-		// The recipients may have changed since the backup.
-		readable = append(readable, timeline.Read(ctx, timeline.Last, func(io.Reader) error { return nil }))
-		rec, err = t.Repository.PlanRecovery(ctx, RecoveryRequest{Backup: b.ID, Evidence: t.Evidence})
-	}
-	for _, err := range readable {
-		if err != nil && !errors.Is(err, ErrDamaged) {
-			return summary, err
-		}
-	}
-
-	summary = b.Summary()
+func (t *Test) plan(ctx context.Context, b Judged) (model.BackupSummary, error) {
+	summary := b.Summary()
+	rec, err := t.Plan(ctx, b)
 	if err == nil {
 		summary.Replay, err = rec.Summary(ctx, model.RestoreTarget{})
 	}
@@ -102,6 +81,34 @@ func (t *Test) plan(ctx context.Context, b Judged) (summary model.BackupSummary,
 		summary.Replay, err = &model.Replay{}, nil
 	}
 	return summary, err
+}
+
+// Plan returns the restore that tests a backup: to the end of the archive if that continues from it, and otherwise without
+// a replay. The error is [ErrIdentity] if a key is missing.
+func (t *Test) Plan(ctx context.Context, b Judged) (*Recovery, error) {
+	timeline, err := t.Repository.NewestTimeline(ctx, b.ClusterID)
+	continues := timeline != nil && slices.ContainsFunc(timeline.Backups(), func(other *Backup) bool { return other.dir == b.dir })
+	if continues {
+		continues, err = timeline.continuesFrom(ctx, b.Backup)
+	}
+	if err != nil {
+		return nil, err
+	}
+
+	readable := []error{b.CheckReadable(ctx)}
+	if continues { // the recipients may have changed since the backup
+		readable = append(readable, timeline.Read(ctx, timeline.Last, func(io.Reader) error { return nil }))
+	}
+	for _, err := range readable {
+		if err != nil && !errors.Is(err, ErrDamaged) {
+			return nil, err
+		}
+	}
+
+	if !continues {
+		return withoutReplay(b), nil
+	}
+	return t.Repository.PlanRecovery(ctx, RecoveryRequest{Backup: b.ID, Evidence: t.Evidence})
 }
 
 func (t *Test) hasRestored(b *Backup) bool {

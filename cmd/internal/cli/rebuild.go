@@ -3,8 +3,10 @@ package cli
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -62,18 +64,37 @@ disk space for a second copy of the data, and the keys if the backups are
 encrypted. A backup or segment that fails no longer counts as restorable.
 
 The test is cancelled if a node needs a rebuild or a backup is due. The status
-shows the last result. Set backup.test_schedule to run tests on a schedule.`
+shows the last result. Set backup.test_schedule to run tests on a schedule.
+
+--mysqld rehearses an upgrade to a newer server's binary instead. It checks this
+node's options, upgrades a copy of the newest backup, replays the archive, reads
+every table, and loads every view, routine, trigger and event. It then reports
+all problems with their fixes, and deletes the copy. It runs in the foreground
+on any data node, and counts nothing against the backup. See docs/upgrade.md.`
 
 // backupTestCommand returns the command `resilver backup test`.
 func (a *app) backupTestCommand() *cobra.Command {
 	var req admin.RebuildRequest
-	var identityFile string
+	var flags restoreFlags
 	c := a.newOperationCommand("test", "Test a restore from the backup store and the binary log archive", &req, (*admin.Client).TestRestore)
-	addIdentityFlag(c, &identityFile)
-	c.PreRunE = func(*cobra.Command, []string) (err error) {
-		req.Identity, err = readIdentity(identityFile)
-		return err
+	addIdentityFlag(c, &flags.identity)
+	rehearsalFlags := addRehearsalFlags(c, &flags)
+	c.MarkFlagsMutuallyExclusive("mysqld", "override")
+
+	startTest := c.RunE
+	c.RunE = func(c *cobra.Command, args []string) (err error) {
+		switch {
+		case flags.mysqld != "":
+			return a.rehearseUpgrade(c, &flags)
+		case c.Flags().Changed("mysqld"), slices.ContainsFunc(rehearsalFlags, c.Flags().Changed):
+			return &usageError{errors.New("a rehearsal, and so --to, --keyring and --config, needs the new server's binary: add --mysqld PATH")}
+		}
+		if req.Identity, err = readIdentity(flags.identity); err != nil {
+			return err
+		}
+		return startTest(c, args)
 	}
+	c.Example = "  resilver backup test --follow\n  resilver backup test --mysqld /opt/mariadb-11.8/usr/sbin/mariadbd"
 	c.GroupID = ""
 	c.Long = backupTestHelp
 	return c

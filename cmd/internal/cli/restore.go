@@ -26,6 +26,7 @@ Europe/Berlin", "10 minutes ago", "@1798811234", or "latest".
 --serve then starts a temporary, read-only mysqld on the directory, and prints
 the commands that read and dump from it. It runs until Ctrl-C. On a directory
 that was restored earlier, it starts the server without downloading again.
+A mysqld of a later release series than the backup's upgrades the data first.
 
 --cluster takes the whole cluster back to the backup, and discards all later
 data. Run it on a replica, which becomes the primary; the other nodes are then

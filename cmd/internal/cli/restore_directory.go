@@ -20,6 +20,7 @@ import (
 	"resilver/healing/backup/restoredir"
 	"resilver/healing/backup/store"
 	"resilver/healing/node/mysqld"
+	"resilver/healing/node/sandbox"
 	"resilver/watchdog/model"
 	"resilver/watchdog/series"
 	"resilver/watchdog/state"
@@ -44,6 +45,7 @@ type restoreOutput struct {
 	Server    *serveOutput `json:"server"`
 
 	PointInTime *restoredir.Replayed `json:"point_in_time,omitempty"`
+	Upgrade     *restoredir.Upgrade  `json:"upgrade,omitempty"`
 	// Faults are what is known against the backup.
 	Faults model.BackupFaults `json:"faults,omitempty"`
 	// Warnings say why the restore may have less than expected.
@@ -56,7 +58,7 @@ type restoreOutput struct {
 func (r *directoryRestore) output(server *serveOutput) restoreOutput {
 	m := r.target.Restored
 	return restoreOutput{ID: m.ID, Taken: m.Taken, Directory: r.target.Path, Server: server, PointInTime: r.target.Replayed,
-		Faults: r.target.Faults, Warnings: r.warnings, Incomplete: m.Incomplete, MemoryTables: m.MemoryTables}
+		Upgrade: r.target.Upgrade, Faults: r.target.Faults, Warnings: r.warnings, Incomplete: m.Incomplete, MemoryTables: m.MemoryTables}
 }
 
 // restoreToDirectory restores the backup that ref names, or the best if ref is empty.
@@ -155,8 +157,23 @@ func describeManifest(m *backup.Manifest) string {
 		m.Node, serverVersionText(m.Flavor, m.ServerVersion), size.Text(m.Bytes))
 }
 
-// unpack makes the checks that need no download, and then unpacks the backup while it is held. replay may be nil.
+// unpack restores the backup into the directory. replay may be nil.
 func (r *directoryRestore) unpack(ctx context.Context, b *backup.Backup, replay restoredir.ReplayFunc) error {
+	started := time.Now()
+	err := r.download(ctx, b, func(ctx context.Context, progress func(done, total int64)) error {
+		return r.target.Unpack(ctx, b, r.owner, progress, replay)
+	})
+	if err != nil {
+		return err
+	}
+	r.say("Restored into %s in %s. All checksums match, and the files belong to %s.",
+		r.target.Path, secondsText(time.Since(started).Seconds()), ownerName(r.owner))
+	r.sayDoubtfulRows()
+	return nil
+}
+
+// download makes the checks that need no download, and then calls unpack while the backup is held.
+func (r *directoryRestore) download(ctx context.Context, b *backup.Backup, unpack func(context.Context, func(done, total int64)) error) error {
 	ctx = store.OutlastOutages(ctx)
 	if err := r.target.Prepare(b); err != nil {
 		return err
@@ -180,9 +197,8 @@ func (r *directoryRestore) unpack(ctx context.Context, b *backup.Backup, replay 
 	}
 
 	r.say("Verifying and unpacking %s", b.Location())
-	started := time.Now()
 	progress := r.newProgressLine()
-	err = r.target.Unpack(ctx, b, r.owner, progress.showBytes, replay)
+	err = unpack(ctx, progress.showBytes)
 	progress.end()
 	if err != nil && ctx.Err() != nil {
 		return errors.New("interrupted, and nothing was restored: repeat the command to start again")
@@ -191,9 +207,6 @@ func (r *directoryRestore) unpack(ctx context.Context, b *backup.Backup, replay 
 		_ = backup.RecordDamage(ctx, b, err) // the store may be read-only for this host
 		return withOtherBackupHint(err)
 	}
-	r.say("Restored into %s in %s. All checksums match, and the files belong to %s.",
-		r.target.Path, secondsText(time.Since(started).Seconds()), ownerName(r.owner))
-	r.sayDoubtfulRows()
 	return nil
 }
 
@@ -270,7 +283,8 @@ func (r *directoryRestore) printUsage() error {
 	if m.Encryption != nil && r.flags.keys.File == "" {
 		r.say("The tables are encrypted. Unless this node's keys fit, %s.", restoredir.KeysHint(m))
 	}
-	r.say("The directory can also be the datadir of a %s server. It has the restored data's accounts and no replication source.", series.Engine(m.Flavor))
+	r.say("The directory can also be the datadir of a %s server. It has the restored data's accounts and no replication source.",
+		series.Name(m.Flavor, sandbox.VersionNumber(r.target.DataVersion(m))))
 	r.say("Do not put it under a node of a running cluster, because resilver would rebuild that node.")
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -90,11 +91,18 @@ func (r *directoryRestore) sayPlan(plan *backup.Recovery) {
 	}
 }
 
-func segmentCount(n int) string {
-	if n == 1 {
-		return "1 segment"
+func segmentCount(n int) string { return countOf(n, "segment") }
+
+// countOf returns a number with a noun, such as "1 table" or "2 tables".
+func countOf(n int, noun string) string {
+	switch stem, endsInY := strings.CutSuffix(noun, "y"); {
+	case n == 1:
+	case endsInY:
+		noun = stem + "ies"
+	default:
+		noun += "s"
 	}
-	return fmt.Sprintf("%d segments", n)
+	return fmt.Sprintf("%d %s", n, noun)
 }
 
 // replay applies the plan's transactions to the backup m, which is unpacked in datadir.
@@ -105,6 +113,14 @@ func (r *directoryRestore) replay(ctx context.Context, plan *backup.Recovery, se
 		}
 	}
 
+	if err := r.upgrade(ctx, server, datadir, m); err != nil {
+		return nil, err
+	}
+	return r.applyArchive(ctx, plan, server, datadir, m)
+}
+
+// applyArchive is the replay itself, on data of the server's release series.
+func (r *directoryRestore) applyArchive(ctx context.Context, plan *backup.Recovery, server sandbox.ServeOptions, datadir string, m *backup.Manifest) (*restoredir.Replayed, error) {
 	r.say("Applying the archived transactions in a temporary mysqld")
 	progress := r.newProgressLine()
 	defer progress.end()

@@ -37,10 +37,15 @@ func (r *directoryRestore) unpackAndServe(ctx context.Context, b *backup.Backup)
 
 // planServer chooses the binary and the keys for a backup. It needs only the manifest, and so precedes the download.
 func (r *directoryRestore) planServer(ctx context.Context, m *backup.Manifest) (sandbox.ServeOptions, error) {
+	return r.planServerWith(ctx, m, r.flags.mysqld)
+}
+
+// planServerWith is planServer for a binary other than that of --mysqld. If that is empty, it chooses one of this host.
+func (r *directoryRestore) planServerWith(ctx context.Context, m *backup.Manifest, binary string) (sandbox.ServeOptions, error) {
 	if err := r.target.CheckReachable(r.owner); err != nil {
 		return sandbox.ServeOptions{}, err
 	}
-	server, err := r.host.FindServer(ctx, m, r.flags.mysqld, r.owner)
+	server, err := r.host.FindServer(ctx, m, r.target.DataVersion(m), binary, r.owner)
 	if err != nil {
 		return server, err
 	}
@@ -68,6 +73,10 @@ func (r *directoryRestore) serve(ctx context.Context, server sandbox.ServeOption
 		r.say("Using the keys in %s, which is not changed.", server.KeyFile)
 	}
 
+	if err := r.upgrade(ctx, server, r.target.Path, m); err != nil {
+		return r.explainServeFailure(err, server)
+	}
+
 	r.say("Starting a temporary mysqld on %s", r.target.Path)
 	served, err := sandbox.Serve(ctx, server, r.target.Path)
 	if err != nil && ctx.Err() != nil {
@@ -89,6 +98,16 @@ func (r *directoryRestore) serve(ctx context.Context, server sandbox.ServeOption
 	}
 	r.say("Stopped. %s stays until you delete it. To serve it again:\n  %s", r.target.Path, r.serveCommand())
 	return nil
+}
+
+// upgrade upgrades the backup m, which is unpacked in datadir, if the server is of a later release series.
+func (r *directoryRestore) upgrade(ctx context.Context, server sandbox.ServeOptions, datadir string, m *backup.Manifest) error {
+	if !r.target.NeedsUpgrade(m, server) {
+		return nil
+	}
+	r.say("Upgrading the restored data from %s to %s. The backup itself is not changed.",
+		serverVersionText(m.Flavor, m.ServerVersion), serverVersionText(server.Flavor, server.Version))
+	return r.target.RunUpgrade(ctx, server, datadir, m)
 }
 
 // explainServeFailure adds the likely fix to the failure of a start, and says that the download is not lost.

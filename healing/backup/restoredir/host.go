@@ -76,36 +76,53 @@ func (t *Target) CheckReachable(owner asuser.Owner) error {
 	return nil
 }
 
-// FindServer returns how to run a temporary mysqld on the backup, without its keys. It uses the given binary, or else the
-// first that fits among this host's mysqld and the installed ones.
-func (h *Host) FindServer(ctx context.Context, m *backup.Manifest, binary string, owner asuser.Owner) (sandbox.ServeOptions, error) {
+// FindServer returns how to run a temporary mysqld on the backup, without its keys. version is that of the server that last
+// ran on the data. It uses the given binary, or else this host's mysqld or an installed one. It prefers the data's own
+// release series to a later one, which has to upgrade it.
+func (h *Host) FindServer(ctx context.Context, m *backup.Manifest, version, binary string, owner asuser.Owner) (sandbox.ServeOptions, error) {
 	candidates := h.installedServers()
 	if binary != "" {
-		path, err := exec.LookPath(binary)
-		if err == nil || errors.Is(err, exec.ErrDot) {
-			path, err = filepath.Abs(path)
-		}
+		server, err := namedServer(binary)
 		if err != nil {
 			return sandbox.ServeOptions{}, fmt.Errorf("--mysqld: %w", err)
 		}
-		candidates = []sandbox.ServeOptions{{CommandLine: sandbox.CommandLine{Prefix: []string{path}}}}
+		candidates = []sandbox.ServeOptions{server}
 	}
 
+	var later []sandbox.ServeOptions
 	var problems []string
 	for _, server := range candidates {
-		server.Flavor = m.Flavor
 		server.CommandLine.UID, server.CommandLine.GID, server.CommandLine.Args = owner.UID, owner.GID, m.MysqldOptions()
-		err := checkFits(ctx, server.CommandLine, m)
-		if err == nil {
+		switch err := identify(ctx, &server, m.Flavor, version); {
+		case err != nil:
+			problems = append(problems, err.Error())
+		case series.Of(server.Version) == series.Of(version):
 			return server, nil
+		default:
+			later = append(later, server)
 		}
-		problems = append(problems, err.Error())
 	}
+	if len(later) > 0 {
+		return later[0], nil
+	}
+
 	if len(problems) == 0 {
 		problems = []string{"this host has no mysqld"}
 	}
-	return sandbox.ServeOptions{}, fmt.Errorf("backup %s is from %s %s, but %s: install %s, or name its mysqld with --mysqld PATH",
-		m.ID, series.Engine(m.Flavor), m.ServerVersion, strings.Join(problems, ", and "), series.Name(m.Flavor, sandbox.VersionNumber(m.ServerVersion)))
+	origin := "is from"
+	if version != m.ServerVersion {
+		origin = "was upgraded to"
+	}
+	return sandbox.ServeOptions{}, fmt.Errorf("backup %s %s %s %s, but %s: install %s, or name its mysqld with --mysqld PATH",
+		m.ID, origin, series.Engine(m.Flavor), version, strings.Join(problems, ", and "), series.Name(m.Flavor, sandbox.VersionNumber(version)))
+}
+
+func namedServer(binary string) (sandbox.ServeOptions, error) {
+	path, err := exec.LookPath(binary)
+	if err == nil || errors.Is(err, exec.ErrDot) {
+		path, err = filepath.Abs(path)
+	}
+	return sandbox.ServeOptions{CommandLine: sandbox.CommandLine{Prefix: []string{path}}, Paths: sandbox.InstallDirs(path)}, err
 }
 
 // installedServers returns this host's mysqld, followed by the binaries in PATH and in the places that packages use.
@@ -131,16 +148,23 @@ func (h *Host) installedServers() (servers []sandbox.ServeOptions) {
 	return servers
 }
 
-// checkFits fails unless a binary has the backup's engine and release series. A later series would upgrade the data.
-func checkFits(ctx context.Context, command sandbox.CommandLine, m *backup.Manifest) error {
-	flavor, version, err := sandbox.Identify(ctx, command)
-	if err != nil {
+// identify fills in the server's engine and version. It fails unless that can use or upgrade the data of the given server.
+func identify(ctx context.Context, server *sandbox.ServeOptions, flavor, version string) (err error) {
+	if server.Flavor, server.Version, err = sandbox.Identify(ctx, server.CommandLine); err != nil {
 		return err
 	}
-	if series.Name(flavor, sandbox.VersionNumber(version)) != series.Name(m.Flavor, sandbox.VersionNumber(m.ServerVersion)) {
-		return fmt.Errorf("%s is %s %s", command.Prefix[len(command.Prefix)-1], series.Engine(flavor), version)
+
+	own, ofData := series.Of(server.Version), series.Of(version)
+	is := fmt.Sprintf("%s is %s %s", server.CommandLine.Prefix[len(server.CommandLine.Prefix)-1], series.Engine(server.Flavor), server.Version)
+	switch {
+	case server.Flavor != flavor || own < ofData:
+		return errors.New(is)
+	case !series.CanOpen(flavor, own, ofData):
+		return errors.New(is + ", and an upgrade may not skip a long-term series")
+	case own > ofData && flavor == "mariadb":
+		_, err = sandbox.FindUpgradeTool(server.CommandLine)
 	}
-	return nil
+	return err
 }
 
 // ClientPrograms returns the server's client and dump programs, as words for a shell.

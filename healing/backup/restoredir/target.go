@@ -34,6 +34,8 @@ type Target struct {
 	Restored *backup.Manifest
 	// Replayed is set if archived transactions have been applied to that backup.
 	Replayed *Replayed
+	// Upgrade is set once a server of a later release series has begun to upgrade the data.
+	Upgrade *Upgrade
 	// Faults are what was known against that backup when it was restored.
 	Faults model.BackupFaults
 
@@ -61,7 +63,17 @@ type Replayed struct {
 type record struct {
 	backup.Manifest
 	Replayed *Replayed          `json:"point_in_time,omitempty"`
+	Upgrade  *Upgrade           `json:"upgrade,omitempty"`
 	Faults   model.BackupFaults `json:"faults,omitempty"`
+}
+
+// writeRecord saves what t knows of the restored backup.
+func (t *Target) writeRecord(m *backup.Manifest) error {
+	text, err := json.MarshalIndent(record{*m, t.Replayed, t.Upgrade, t.Faults}, "", "  ")
+	if err != nil {
+		return err
+	}
+	return t.dir.Write(recordName, append(text, '\n'), 0o640)
 }
 
 // IsRestored reports whether the directory at path looks as if it holds a restored backup.
@@ -154,7 +166,7 @@ func lockDir(path string) (*os.File, error) {
 	// Other errors mean that the file system has no such locks.
 	if errors.Is(unix.Flock(int(dir.Fd()), unix.LOCK_EX|unix.LOCK_NB), unix.EWOULDBLOCK) {
 		_ = dir.Close()
-		return nil, fmt.Errorf("another `resilver restore` is using %s: stop it, or choose another directory with --to", path)
+		return nil, fmt.Errorf("another restore is using %s: stop it, or choose another directory with --to", path)
 	}
 	return dir, nil
 }
@@ -170,7 +182,7 @@ func (t *Target) inspect() error {
 		var found record
 		text, err := t.dir.Read(recordName, datadir.MaxSmallFileBytes)
 		if err == nil && json.Unmarshal(text, &found) == nil && found.ID != "" {
-			t.Restored, t.Replayed, t.Faults = &found.Manifest, found.Replayed, found.Faults
+			t.Restored, t.Replayed, t.Upgrade, t.Faults = &found.Manifest, found.Replayed, found.Upgrade, found.Faults
 			return nil
 		}
 	}

@@ -36,7 +36,7 @@ func TestKilledRestoreCanBeRepeated(t *testing.T) {
 	target, err := Open(dir, "")
 	must(t, err)
 	defer target.Close()
-	if _, err := Open(dir, ""); err == nil || !strings.Contains(err.Error(), "another `resilver restore`") {
+	if _, err := Open(dir, ""); err == nil || !strings.Contains(err.Error(), "another restore") {
 		t.Errorf("a second restore: %v", err)
 	}
 

@@ -51,17 +51,38 @@ type ReplayFunc func(datadir string, m *backup.Manifest) (*Replayed, error)
 // Unpack verifies and unpacks the backup after [Target.Prepare], and gives it to owner. replay may be nil; it runs before
 // any file is in its final place. After an error the directory is as it was.
 func (t *Target) Unpack(ctx context.Context, b *backup.Backup, owner asuser.Owner, progress func(done, total int64), replay ReplayFunc) error {
+	return t.withUnpacked(ctx, b, owner, progress, func(work, unpacked *asuser.Dir, m *backup.Manifest) (err error) {
+		if replay != nil {
+			if t.Replayed, err = replay(unpacked.Path, m); err != nil {
+				return err
+			}
+		}
+		// The checksums have just shown that it is not damaged.
+		t.Faults = slices.DeleteFunc(b.Judge(model.BackupEvidence{}).Faults, func(f model.BackupFault) bool { return f.Kind == model.FaultDamaged })
+		return t.keep(work, unpacked, m)
+	})
+}
+
+// Try is like [Target.Unpack], but deletes the data once use has returned. If this process is killed, the next
+// [Target.Prepare] does that.
+func (t *Target) Try(ctx context.Context, b *backup.Backup, owner asuser.Owner, progress func(done, total int64), use func(datadir string, m *backup.Manifest) error) error {
+	return t.withUnpacked(ctx, b, owner, progress, func(_, unpacked *asuser.Dir, m *backup.Manifest) error { return use(unpacked.Path, m) })
+}
+
+// withUnpacked unpacks the backup below workName, and calls use. Unless that keeps the data, the directory is then as it was.
+func (t *Target) withUnpacked(ctx context.Context, b *backup.Backup, owner asuser.Owner, progress func(done, total int64),
+	use func(work, unpacked *asuser.Dir, m *backup.Manifest) error,
+) (err error) {
 	before := t.dir.Info
 	if err := t.dir.SetOwnerAndMode(owner, 0o750); err != nil {
 		return err
 	}
-	if err := t.unpack(ctx, b, progress, replay); err != nil {
-		return errors.Join(err, t.removeLeftovers(), t.dir.SetOwnerAndMode(before.Owner(), before.Mode&0o7777))
-	}
-	return nil
-}
+	defer func() {
+		if t.Restored == nil {
+			err = errors.Join(err, t.removeLeftovers(), t.dir.SetOwnerAndMode(before.Owner(), before.Mode&0o7777))
+		}
+	}()
 
-func (t *Target) unpack(ctx context.Context, b *backup.Backup, progress func(done, total int64), replay ReplayFunc) error {
 	work, err := t.dir.Mkdir(workName, 0o700, t.Owner())
 	if err != nil {
 		return err
@@ -77,20 +98,11 @@ func (t *Target) unpack(ctx context.Context, b *backup.Backup, progress func(don
 	if err != nil {
 		return err
 	}
-	var replayed *Replayed
-	if replay != nil {
-		if replayed, err = replay(unpacked.Path, &manifest); err != nil {
-			return err
-		}
-	}
+	return use(work, unpacked, &manifest)
+}
 
-	// The checksums have just shown that it is not damaged.
-	faults := slices.DeleteFunc(b.Judge(model.BackupEvidence{}).Faults, func(f model.BackupFault) bool { return f.Kind == model.FaultDamaged })
-	manifest.Files, manifest.Events, manifest.Restore = nil, nil, nil
-	text, err := json.MarshalIndent(record{manifest, replayed, faults}, "", "  ")
-	if err != nil {
-		return err
-	}
+// keep moves the unpacked backup into its final place, and records what it is.
+func (t *Target) keep(work, unpacked *asuser.Dir, m *backup.Manifest) error {
 	// A backup of a datadir that was itself restored may contain the record of that time.
 	if err := errors.Join(unpacked.Remove(recordName), unpacked.Remove(lostAndFound)); err != nil {
 		return err
@@ -99,10 +111,11 @@ func (t *Target) unpack(ctx context.Context, b *backup.Backup, progress func(don
 	if err := t.moveUp(work, unpacked); err != nil {
 		return err
 	}
-	if err := t.dir.Write(recordName, append(text, '\n'), 0o640); err != nil {
+	m.Files, m.Events, m.Restore = nil, nil, nil
+	if err := t.writeRecord(m); err != nil {
 		return err
 	}
-	t.Restored, t.Replayed, t.Faults = &manifest, replayed, faults
+	t.Restored = m
 	return errors.Join(t.dir.Remove(workName), t.dir.Sync())
 }
 
