@@ -376,7 +376,7 @@ var guardTable = []GuardSpec{
 		OnlyForCopy: true,
 		CheckedAt:   atStart | BeforeOffline,
 		PassesIf:    "the replication account is known, and the source [does not refuse it](#replication-login-and-tls)",
-		Hint:        "fix the replication account, or set one in `mysql.replication` on {node}",
+		Hint:        "fix the replication account, or set one, or its client certificate, in `mysql.replication` on {node}",
 	},
 	{
 		ID:          "semi-sync",
