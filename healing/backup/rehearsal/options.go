@@ -63,7 +63,7 @@ func (r *Rehearsal) checkOptions(ctx context.Context) (err error) {
 		return errors.New("those after the one that is rejected")
 	}
 
-	present.FileOptions = withoutComponents(present.FileOptions)
+	present.FileOptions, newer.FileOptions = withoutComponents(present.FileOptions), r.withoutPackagedOptions(newer.FileOptions)
 	before, beforeErr := sandbox.OptionValues(ctx, present, plugins)
 	after, afterErr := sandbox.OptionValues(ctx, newer, plugins)
 	if err := errors.Join(beforeErr, afterErr); err != nil {
@@ -144,7 +144,7 @@ func (r *Rehearsal) compareOptions(before, after map[string]string) {
 		old, had := before[name]
 		if now, has := after[name]; had && has && now != old {
 			r.warn(kindDefault, name, fmt.Sprintf("it changes from %q to %q", old, now),
-				fmt.Sprintf("to keep the present behaviour, set loose_%s=%q on every node", name, old))
+				fmt.Sprintf("to keep the present behaviour, set loose_%s=%q on every node, in an option file that no package owns", name, old))
 		}
 	}
 }
