@@ -180,7 +180,7 @@ slowest_packages = ./watchdog/mysql $(e2e) ./healing/clone/method
 sequential_tests = ^Test(SimulationMakesNoNeedlessRebuilds|EveryFailoverSequenceConverges|RandomFailoverSequencesOnFiveNodes)$$
 
 .PHONY: integration
-integration: series crash ## run all tests without a build tag, on real servers and with the race detector
+integration: series versitygw crash ## run all tests without a build tag, on real servers and with the race detector
 	$(call need,test -x /lib/systemd/systemd,systemd,the tests validate unit files with systemd)
 	@.ci/gotest simulations -run '$(sequential_tests)' ./watchdog
 	@.ci/gotest swap ./healing/node/swap
@@ -346,6 +346,7 @@ images_hand              = bookworm
 images_containers        = (trixie|mysql)
 images_maintenance       = (bookworm-ssh|trixie)
 images_maintenance-mysql = (mysql-ssh|mysql)
+images_major-upgrade     = bookworm-ssh
 images_restore           = bookworm-ssh
 images_restore-mysql     = mysql-ssh
 images_secret            = trixie
@@ -358,7 +359,7 @@ images: docker debootstrap ## prebuild the container images for make systemd
 	go test -tags proof -timeout 20m -count=1 -run '^TestImages$$$(if $(SUITE),/^$(suite_images)$$)' ./cmd/resilver-lab/e2e/systemd
 
 .PHONY: systemd
-systemd: ## test healing under systemd, in containers; SUITE= selects bookworm, trixie, mysql, hand, stock-mariadb, stock-mysql, maintenance, maintenance-mysql, restore or restore-mysql, or a Docker Compose suite: containers, containers-arbiter, secret or secret-mysql
+systemd: ## test healing under systemd, in containers; SUITE= selects bookworm, trixie, mysql, hand, stock-mariadb, stock-mysql, maintenance, maintenance-mysql, restore, restore-mysql or major-upgrade, or a Docker Compose suite: containers, containers-arbiter, secret or secret-mysql
 	@RACE=1 .ci/proof $(or $(SUITE),bookworm trixie mysql hand)
 
 .PHONY: lint

@@ -43,7 +43,7 @@ func manualCommand(t *testing.T, page, prefix string) string {
 	return match[1]
 }
 
-var codeBlock = regexp.MustCompile("(?ms)^```[a-z]*\n(.*?)^```$")
+var codeBlock = regexp.MustCompile("(?ms)^ *```[a-z]*\n(.*?)^ *```$")
 
 // manualCommands are the code blocks of docs/install-manual.md, with which the tests install resilver.
 type manualCommands []string

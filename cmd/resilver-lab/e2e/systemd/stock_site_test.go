@@ -50,7 +50,7 @@ func newEmptySite(t *testing.T, suite string, e engine) *site {
 	var err error
 	s.image, err = testmachine.SSHImage(t.Context(), suite, t.Logf)
 	s.must(err)
-	s.net, err = testmachine.NewNetwork(t.Context(), "db1", "db2", "arb", "vip") // no machine has the last address
+	s.net, err = testmachine.NewNetwork(t.Context(), "db1", "db2", "arb", "vip", "db3") // no machine has the address of vip
 	s.must(err)
 	t.Cleanup(func() { s.must(s.net.Remove()) })
 
