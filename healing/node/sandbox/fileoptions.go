@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -74,7 +73,7 @@ func withFileOptions(opts ServeOptions, run func(CommandLine) error) error {
 	if opts.CommandLine.Args, err = home.firstOptions(); err == nil {
 		err = run(opts.CommandLine)
 	}
-	return errors.Join(err, os.RemoveAll(home.path))
+	return errors.Join(err, home.remove())
 }
 
 // ValidateFileOptions is [ValidateOptions] for opts.FileOptions.

@@ -70,7 +70,7 @@ func Serve(ctx context.Context, opts ServeOptions, datadir string) (*Served, err
 	server, err := home.start(ctx, datadir, mysql.ReaderAccountSQL(opts.Flavor, password))
 	err = errors.Join(err, home.removeKeys())
 	if _, hasLog := errors.AsType[*ServerError](err); hasLog && ctx.Err() == nil {
-		return nil, err
+		return nil, errors.Join(err, home.keepLog())
 	}
 
 	served := &Served{Server: server, ClientFile: filepath.Join(home.path, clientFileName), home: home, password: password}
@@ -209,11 +209,10 @@ func (s *Served) check(ctx context.Context) error {
 func (s *Served) Stop(ctx context.Context) error {
 	if s.Server != nil {
 		if err := s.Shutdown(ctx); err != nil {
-			_ = os.Remove(s.ClientFile)
-			return err
+			return errors.Join(err, s.home.keepLog())
 		}
 	}
-	return os.RemoveAll(s.home.path)
+	return s.home.remove()
 }
 
 // CheckKeyFile fails unless MariaDB can load opts.KeyFile, which needs the right password. It needs no data, and so cannot
@@ -223,7 +222,7 @@ func CheckKeyFile(ctx context.Context, opts ServeOptions) error {
 	if err != nil {
 		return err
 	}
-	defer func() { _ = os.RemoveAll(home.path) }()
+	defer func() { _ = home.remove() }()
 
 	spec, err := home.launchSpec(ctx, home.area())
 	if err != nil {

@@ -13,6 +13,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/sys/unix"
+
 	"resilver/healing/node/keystore"
 	"resilver/watchdog/sys/asuser"
 	"resilver/watchdog/sys/safefile"
@@ -23,7 +25,14 @@ import (
 type serveHome struct {
 	ServeOptions
 	path string
+	lock *os.File // on inUseName
 }
+
+const (
+	homePrefix = "resilver-restore-"
+	// inUseName is locked while a process uses the directory. One that is kept for its log has no such file.
+	inUseName = "in-use"
+)
 
 // The names of the copies of the key files.
 const (
@@ -36,16 +45,57 @@ func newServeHome(opts ServeOptions) (*serveHome, error) {
 		return nil, err
 	}
 	// TMPDIR is ignored, because mysqld's user may be unable to enter it.
-	path, err := os.MkdirTemp(resolveLinks("/tmp"), "resilver-restore-")
+	tmp := resolveLinks("/tmp")
+	removeAbandonedHomes(tmp)
+	path, err := os.MkdirTemp(tmp, homePrefix)
 	if err != nil {
 		return nil, fmt.Errorf("create a directory for the temporary mysqld: %w", err)
 	}
 
 	h := &serveHome{ServeOptions: opts, path: path}
-	if err := errors.Join(os.Mkdir(h.area(), 0o700), h.giveToMysqld(h.area()), os.Chmod(path, 0o711)); err != nil {
-		return nil, errors.Join(fmt.Errorf("create a directory for the temporary mysqld: %w", err), os.RemoveAll(path))
+	if err := errors.Join(h.markInUse(), os.Mkdir(h.area(), 0o700), h.giveToMysqld(h.area()), os.Chmod(path, 0o711)); err != nil {
+		return nil, errors.Join(fmt.Errorf("create a directory for the temporary mysqld: %w", err), h.remove())
 	}
 	return h, nil
+}
+
+// markInUse creates inUseName. The file gets that name only once it is locked, so that it never looks abandoned.
+func (h *serveHome) markInUse() (err error) {
+	if h.lock, err = os.CreateTemp(h.path, ""); err != nil {
+		return err
+	}
+	_ = unix.Flock(int(h.lock.Fd()), unix.LOCK_EX) // without such locks, no directory counts as abandoned
+	return os.Rename(h.lock.Name(), filepath.Join(h.path, inUseName))
+}
+
+// removeAbandonedHomes removes what killed processes of this user have left in tmp, because it may have keys and passwords.
+func removeAbandonedHomes(tmp string) {
+	paths, _ := filepath.Glob(filepath.Join(tmp, homePrefix+"*"))
+	for _, path := range paths {
+		var info unix.Stat_t
+		if unix.Lstat(path, &info) != nil || info.Mode&unix.S_IFMT != unix.S_IFDIR || int(info.Uid) != os.Geteuid() {
+			continue
+		}
+		lock, err := os.Open(filepath.Join(path, inUseName))
+		if err != nil {
+			continue
+		}
+		if unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB) == nil {
+			_ = os.RemoveAll(path)
+		}
+		_ = lock.Close()
+	}
+}
+
+func (h *serveHome) remove() error {
+	defer func() { _ = h.lock.Close() }()
+	return os.RemoveAll(h.path)
+}
+
+// keepLog leaves the directory to the operator, without its secrets.
+func (h *serveHome) keepLog() error {
+	defer func() { _ = h.lock.Close() }()
+	return errors.Join(h.removeKeys(), os.RemoveAll(filepath.Join(h.path, clientFileName)), os.RemoveAll(filepath.Join(h.path, inUseName)))
 }
 
 func resolveLinks(path string) string {
@@ -96,9 +146,9 @@ func (h *serveHome) finish(ctx context.Context, err error) error {
 		err = h.checkKeysUnchanged()
 	}
 	if _, hasLog := errors.AsType[*ServerError](err); hasLog && ctx.Err() == nil {
-		return errors.Join(err, h.removeKeys())
+		return errors.Join(err, h.keepLog())
 	}
-	return errors.Join(err, os.RemoveAll(h.path))
+	return errors.Join(err, h.remove())
 }
 
 // withOriginalPaths replaces the paths of the key files' copies in a message of mysqld.
