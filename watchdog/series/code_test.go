@@ -106,7 +106,7 @@ func TestCommandLineOptionsExist(t *testing.T) {
 	for dir, kind := range kinds {
 		literals(t, "../../"+dir, func(at, text string, d ast.Decl, _ ast.Node) {
 			m := option.FindStringSubmatch(text)
-			if m == nil || strings.HasPrefix(m[1], "loose-") || nameOf(d) == "upgradeToolOptions" { // those are not mysqld's
+			if m == nil || strings.HasPrefix(m[1], "loose-") || nameOf(d) == "upgradeToolOptions" || nameOf(d) == "HiddenOption" { // mysqld does not get those
 				return
 			}
 			found++

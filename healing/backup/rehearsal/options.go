@@ -78,6 +78,10 @@ func (r *Rehearsal) checkOptions(ctx context.Context) (err error) {
 func (r *Rehearsal) readOptions(ctx context.Context, server sandbox.ServeOptions) ([]string, error) {
 	server.CommandLine.Args = r.live.CommandLine.Args
 	options, err := sandbox.EffectiveOptions(ctx, server.CommandLine)
+	if slices.Contains(options, sandbox.HiddenOption) {
+		r.notChecked("the options whose names begin with password, because MySQL does not print them")
+		options = slices.DeleteFunc(options, func(option string) bool { return option == sandbox.HiddenOption })
+	}
 	for i, option := range options { // a backup has no certificates
 		name, value, _ := strings.Cut(option, "=")
 		if slices.Contains(tlsFileOptions, sandbox.OptionName(option)) && value != "" && !filepath.IsAbs(value) {

@@ -21,6 +21,7 @@ func EffectiveOptions(ctx context.Context, commandLine CommandLine) ([]string, e
 	if err != nil {
 		return nil, err
 	}
+	options = rejoinValues(options, commandLine.Args)
 
 	args := withoutDroppedOptions(commandLine.Args)
 	for i, arg := range args {
@@ -35,6 +36,30 @@ func EffectiveOptions(ctx context.Context, commandLine CommandLine) ([]string, e
 	return slices.DeleteFunc(withoutDroppedOptions(options), func(option string) bool {
 		return option == "--help" || slices.Contains(installDirVariables, OptionName(option)) // MariaDB echoes the former
 	}), nil
+}
+
+// HiddenOption is what [EffectiveOptions] has in place of a MySQL option that begins with password, such as password_history.
+const HiddenOption = "--password=*****"
+
+// rejoinValues repairs the options whose values contain " --". mysqld prints them without quotes, so only the lines in
+// the option files of a server with these arguments tell the rest of such a value, perhaps a password, from another option.
+func rejoinValues(options, args []string) (joined []string) {
+	var lines []string
+	MatchingLines(args, func(line []string) bool {
+		lines = append(lines, line...)
+		return false
+	})
+
+	for len(options) > 0 {
+		parts := 1
+		for _, line := range lines {
+			if first, _, found := strings.Cut(line, " --"); found && strings.TrimSpace(first) == options[0] {
+				parts = min(1+strings.Count(line, " --"), len(options))
+			}
+		}
+		joined, options = append(joined, strings.Join(options[:parts], " ")), options[parts:]
+	}
+	return joined
 }
 
 // OptionName returns the name in --NAME or --NAME=VALUE, with underscores and without the prefix loose.
