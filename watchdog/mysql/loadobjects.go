@@ -155,7 +155,8 @@ func (ss *session) loadAccounts(ctx context.Context) (accounts []LoadedObject, _
 	rows, err := ss.query(ctx, "list the accounts", "SELECT User AS user, Host AS host, plugin FROM mysql.user WHERE plugin <> '' ORDER BY User, Host")
 	for _, r := range rows {
 		account := LoadedObject{Kind: KindAccount, Name: r.text("user") + "@" + r.text("host")}
-		if !hasPlugin(plugins, r.text("plugin")) {
+		// MariaDB stores the name as CREATE USER has spelled it.
+		if !slices.ContainsFunc(plugins, func(p plugin) bool { return strings.EqualFold(p.name, r.text("plugin")) }) {
 			account.Failure = "its authentication plugin " + r.text("plugin") + " is not loaded"
 		}
 		accounts = append(accounts, account)

@@ -39,7 +39,7 @@ func (r *Rehearsal) checkOptions(ctx context.Context) (err error) {
 	if r.nodeOptions, err = r.readOptions(ctx, r.newer); err != nil {
 		return err
 	}
-	r.Checked[kindOption] = len(r.nodeOptions)
+	r.presentOptions, r.Checked[kindOption] = present.FileOptions, len(r.nodeOptions)
 
 	for _, option := range present.FileOptions {
 		if name := sandbox.OptionName(option); !slices.Contains(r.nodeOptions, option) {
@@ -70,6 +70,7 @@ func (r *Rehearsal) checkOptions(ctx context.Context) (err error) {
 		r.notChecked("changed defaults, and options that have lost their effect: %v", err)
 		return nil
 	}
+	r.newerValues = after
 	r.compareOptions(before, after)
 	return nil
 }
@@ -173,7 +174,8 @@ func (r *Rehearsal) checkPersisted(known func(names ...string) (map[string]strin
 		return err
 	}
 	for _, name := range names {
-		if _, has := present[name]; !has {
+		_, listed := r.newerValues[name] // a temporary mysqld turns some plugins off, such as mysqlx
+		if _, has := present[name]; !has && !listed {
 			r.problem(kindOption, name, "it is persisted in mysqld-auto.cnf, but "+r.target()+" does not know it", "run `RESET PERSIST "+name+"` on every node")
 		}
 	}

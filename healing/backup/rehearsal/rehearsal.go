@@ -18,6 +18,10 @@ type Rehearsal struct {
 
 	// nodeOptions are the node's options that the new server has not rejected. They are nil if they are unknown.
 	nodeOptions []string
+	// presentOptions are those that the node's own server reads.
+	presentOptions []string
+	// newerValues has every option that the new binary lists.
+	newerValues map[string]string
 }
 
 // New prepares the upgrade of the backup m with the server newer. current is a server of the backup's series, and may be
