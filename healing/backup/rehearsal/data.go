@@ -52,9 +52,9 @@ func (r *Rehearsal) findBrokenObjects(ctx context.Context, datadir string, m *ba
 	}
 
 	r.say("Loading the objects with the present server, to tell old faults from new ones")
-	current := *r.current
-	current.Settings = m.Settings
-	err := sandbox.Inspect(ctx, current, datadir, func(ctx context.Context, db *mysql.Server) error {
+	started := false
+	load := func(ctx context.Context, db *mysql.Server) error {
+		started = true
 		objects, err := db.LoadObjects(ctx, mysql.LoadOptions{Incomplete: m.Incomplete.Names()})
 		for _, object := range objects {
 			if object.Failure != "" {
@@ -62,11 +62,25 @@ func (r *Rehearsal) findBrokenObjects(ctx context.Context, datadir string, m *ba
 			}
 		}
 		return err
-	})
+	}
+
+	// Without the node's options, whatever needs a plugin that they load would seem to be broken already.
+	var err error
+	if r.canStartWith(r.presentOptions) {
+		err = sandbox.Inspect(ctx, r.asOnNode(*r.current, r.presentOptions), datadir, load)
+	}
+	if !started && ctx.Err() == nil {
+		current := *r.current
+		current.Settings = m.Settings
+		err = sandbox.Inspect(ctx, current, datadir, load)
+		if r.canStartWith(r.presentOptions) {
+			r.notChecked("whether an object that already fails only lacks a plugin, because the present server does not start on the copy with this node's options")
+		}
+	}
 	if err != nil {
 		return nil, errors.Join(errors.New("the present server cannot use the backup, so nothing can be said about the new one"), err)
 	}
-	return broken, nil
+	return broken, context.Cause(ctx)
 }
 
 // upgrade upgrades the data, and reports whether the new server can start on it.
@@ -127,7 +141,7 @@ func (r *Rehearsal) loadObjects(ctx context.Context, datadir string, m *backup.M
 		return err
 	}
 
-	if r.nodeOptions != nil {
+	if r.canStartWith(r.nodeOptions) {
 		if started, err := r.withNodeOptions(ctx, datadir, m, load); started || ctx.Err() != nil {
 			return objects, err
 		}
@@ -137,17 +151,21 @@ func (r *Rehearsal) loadObjects(ctx context.Context, datadir string, m *backup.M
 	return objects, err
 }
 
+// canStartWith reports whether these options of the node are known, and cannot lead a server to the live one's files.
+func (r *Rehearsal) canStartWith(options []string) bool {
+	return options != nil && sandbox.CheckIsolation(r.live.Paths) == nil
+}
+
+// asOnNode returns the server with the node's options and plugins in place of the backup's.
+func (r *Rehearsal) asOnNode(server sandbox.ServeOptions, options []string) sandbox.ServeOptions {
+	server.Settings, server.CommandLine.Args, server.FileOptions = nil, r.live.Extensions.PluginLoadOptions(), options
+	return server
+}
+
 // withNodeOptions starts the new server as the node would, checks its plugins and persisted variables, and calls load.
 func (r *Rehearsal) withNodeOptions(ctx context.Context, datadir string, m *backup.Manifest, load func(context.Context, *mysql.Server) error) (started bool, _ error) {
-	if sandbox.CheckIsolation(r.live.Paths) != nil {
-		return false, nil
-	}
-
-	server := r.newer
-	server.Settings, server.CommandLine.Args = nil, r.live.Extensions.PluginLoadOptions()
 	err := r.untilAccepted(func() error {
-		server.FileOptions = r.nodeOptions
-		return sandbox.Inspect(ctx, server, datadir, func(ctx context.Context, db *mysql.Server) error {
+		return sandbox.Inspect(ctx, r.asOnNode(r.newer, r.nodeOptions), datadir, func(ctx context.Context, db *mysql.Server) error {
 			started = true
 			return errors.Join(
 				r.checkPlugins(ctx, db, m),
