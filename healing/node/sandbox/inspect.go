@@ -1,10 +1,12 @@
 package sandbox
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"slices"
+	"strings"
 
 	"resilver/config/secret"
 	"resilver/watchdog/mysql"
@@ -28,8 +30,8 @@ func Inspect(ctx context.Context, opts ServeOptions, datadir string, inspect fun
 		[]string{"--read-only=OFF", "--transaction-read-only=OFF", "--loose-max-prepared-stmt-count=16"})
 	password := secret.New(rand.Text())
 	server, err := home.start(ctx, datadir, mysql.ReplayAccountSQL(opts.Flavor, password), options...)
-	if failure, ok := errors.AsType[*ServerError](err); ok && failure.GaveUp() {
-		return validationError(failure.Tail, failure.Err)
+	if failure, ok := errors.AsType[*ServerError](err); ok && failure.GaveUp() && opts.FileOptions != nil {
+		return startError(failure)
 	}
 	if err != nil {
 		return err
@@ -48,4 +50,17 @@ func Inspect(ctx context.Context, opts ServeOptions, datadir string, inspect fun
 		err = server.Shutdown(ctx)
 	}
 	return errors.Join(err, server.Kill())
+}
+
+// startError says why a server has not started, without the values of its options. It has all errors, because the
+// server survives some of them, such as a missing plugin.
+func startError(failure *ServerError) error {
+	if rejected, ok := errors.AsType[*OptionError](validationError(failure.Tail, failure.Err)); ok {
+		return rejected
+	}
+	lines := Errors(failure.Tail)
+	for i, line := range lines {
+		lines[i] = quotedText.ReplaceAllString(line, " '...'")
+	}
+	return errors.New(cmp.Or(strings.Join(slices.Compact(lines), "; "), failure.Err.Error()))
 }
