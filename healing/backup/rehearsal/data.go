@@ -70,12 +70,12 @@ func (r *Rehearsal) findBrokenObjects(ctx context.Context, datadir string, m *ba
 		err = sandbox.Inspect(ctx, r.asOnNode(*r.current, r.presentOptions), datadir, load)
 	}
 	if !started && ctx.Err() == nil {
+		if err != nil {
+			r.notChecked("whether an object that already fails only lacks a plugin, because the present server does not start on the copy with this node's options: %v", err)
+		}
 		current := *r.current
 		current.Settings = m.Settings
 		err = sandbox.Inspect(ctx, current, datadir, load)
-		if r.canStartWith(r.presentOptions) {
-			r.notChecked("whether an object that already fails only lacks a plugin, because the present server does not start on the copy with this node's options")
-		}
 	}
 	if err != nil {
 		return nil, errors.Join(errors.New("the present server cannot use the backup, so nothing can be said about the new one"), err)

@@ -26,7 +26,7 @@ func Inspect(ctx context.Context, opts ServeOptions, datadir string, inspect fun
 	if err != nil {
 		return err
 	}
-	options = slices.Concat(options, home.engine().testStartOptions(), 
+	options = slices.Concat(options, home.engine().testStartOptions(),
 		[]string{"--read-only=OFF", "--transaction-read-only=OFF", "--loose-max-prepared-stmt-count=16"})
 	password := secret.New(rand.Text())
 	server, err := home.start(ctx, datadir, mysql.ReplayAccountSQL(opts.Flavor, password), options...)
