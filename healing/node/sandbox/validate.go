@@ -49,7 +49,8 @@ func ValidateOptions(ctx context.Context, commandLine CommandLine, flavor string
 	ctx, cancel := context.WithTimeout(ctx, validateTimeout)
 	defer cancel()
 
-	mode := []string{"--validate-config"}
+	// Another sink would write the errors as JSON, or only to the system log.
+	mode := []string{"--validate-config", "--log-error-services=log_filter_internal; log_sink_internal"}
 	if flavor == "mariadb" {
 		mode = []string{"--help", "--verbose"}
 	}
