@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -59,10 +60,14 @@ func (a *app) rehearseUpgrade(c *cobra.Command, flags *restoreFlags) error {
 	if r.owner, err = r.host.Owner(""); err != nil {
 		return err
 	}
-	if r.target, err = restoredir.Open(cmp.Or(flags.to, filepath.Clean(r.host.Last.Datadir)+".upgrade-test"), r.host.Last.Datadir); err != nil {
+	dir := cmp.Or(flags.to, filepath.Clean(r.host.Last.Datadir)+".upgrade-test")
+	if r.target, err = restoredir.Open(dir, r.host.Last.Datadir); err != nil {
 		return err
 	}
 	defer r.target.Close()
+	if flags.to == "" { // Close would keep the directory if a killed run had created it
+		defer func() { _ = syscall.Rmdir(dir) }()
+	}
 
 	// The copy may share its file system with the live server.
 	ctx, cancel := context.WithCancelCause(ctx)
