@@ -67,7 +67,8 @@ func (r *Rehearsal) findBrokenObjects(ctx context.Context, datadir string, m *ba
 	// Without the node's options, whatever needs a plugin that they load would seem to be broken already.
 	var err error
 	if r.canStartWith(r.presentOptions) {
-		err = sandbox.Inspect(ctx, r.asOnNode(*r.current, r.presentOptions), datadir, load)
+		try := func() error { return sandbox.Inspect(ctx, r.asOnNode(*r.current, r.presentOptions), datadir, load) }
+		err = dropRejected(&r.presentOptions, try, func(*sandbox.OptionError) {}) // some may be meant for the new server
 	}
 	if !started && ctx.Err() == nil {
 		if err != nil {

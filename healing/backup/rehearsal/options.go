@@ -94,9 +94,20 @@ func (r *Rehearsal) readOptions(ctx context.Context, server sandbox.ServeOptions
 
 var tlsFileOptions = []string{"ssl_ca", "ssl_capath", "ssl_cert", "ssl_key", "ssl_crl", "ssl_crlpath"}
 
-// untilAccepted calls try until the new server rejects none of r.nodeOptions. A server names only the first, so each is
-// reported and then left out.
+// untilAccepted calls try until the new server rejects none of r.nodeOptions, and reports each that it does.
 func (r *Rehearsal) untilAccepted(try func() error) error {
+	return dropRejected(&r.nodeOptions, try, func(rejected *sandbox.OptionError) {
+		if where := r.locate(rejected.Name); rejected.Unknown {
+			r.problem(kindOption, rejected.Name, r.target()+" does not know it, and would not start",
+				"remove it on every node"+where+"; if it belongs to a plugin, unpack that plugin's new package too")
+		} else {
+			r.problem(kindOption, rejected.Name, r.target()+" rejects its value", "change it on every node"+where)
+		}
+	})
+}
+
+// dropRejected calls try until it rejects none of the options. A server names only the first, so each is left out in turn.
+func dropRejected(options *[]string, try func() error, dropped func(*sandbox.OptionError)) error {
 	for {
 		err := try()
 		rejected, ok := errors.AsType[*sandbox.OptionError](err)
@@ -104,17 +115,11 @@ func (r *Rehearsal) untilAccepted(try func() error) error {
 			return err
 		}
 		isRejected := func(option string) bool { return sandbox.OptionName(option) == rejected.Name }
-		if !slices.ContainsFunc(r.nodeOptions, isRejected) {
+		if !slices.ContainsFunc(*options, isRejected) {
 			return err
 		}
-		r.nodeOptions = slices.DeleteFunc(r.nodeOptions, isRejected)
-
-		if where := r.locate(rejected.Name); rejected.Unknown {
-			r.problem(kindOption, rejected.Name, r.target()+" does not know it, and would not start",
-				"remove it on every node"+where+"; if it belongs to a plugin, unpack that plugin's new package too")
-		} else {
-			r.problem(kindOption, rejected.Name, r.target()+" rejects its value", "change it on every node"+where)
-		}
+		*options = slices.DeleteFunc(*options, isRejected)
+		dropped(rejected)
 	}
 }
 
