@@ -144,7 +144,11 @@ func (r *directoryRestore) rehearse(ctx context.Context, plan *backup.Recovery) 
 					return replayed.Transactions, nil
 				}
 			}
-			return run.CheckData(ctx, datadir, m, replay)
+			err := run.CheckData(ctx, datadir, m, replay)
+			if failure, ok := errors.AsType[*sandbox.ServerError](err); ok && failure.LacksKeyring() {
+				return r.withServerHint(err, newer, m)
+			}
+			return err
 		})
 	})
 }

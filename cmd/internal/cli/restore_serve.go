@@ -123,7 +123,7 @@ func (r *directoryRestore) withServerHint(err error, server sandbox.ServeOptions
 	switch {
 	case failedToStart && strings.Contains(failure.Tail, "Permission denied"):
 		failures = append(failures, errors.New("if AppArmor or SELinux confines mysqld, allow it to use "+r.target.Path+" and /tmp"))
-	case failedToStart && server.KeyFile != "" && strings.Contains(failure.Tail, "keyring is not loaded"):
+	case failedToStart && server.KeyFile != "" && failure.LacksKeyring():
 		failures = append(failures, errors.New("MySQL has not loaded the keyring component: name the binary itself with --mysqld, not a wrapper script"))
 	case server.KeyFile != "" && (failedToStart || errors.Is(err, sandbox.ErrUnreadable)):
 		failures = append(failures, fmt.Errorf("if %s has other keys than the backup's, %s", server.KeyFile, restoredir.KeysHint(m)))

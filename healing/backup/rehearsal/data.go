@@ -102,7 +102,7 @@ func (r *Rehearsal) upgrade(ctx context.Context, datadir string) (usable bool, _
 	case toolFailed:
 		r.problem(kindUpgrade, "", err.Error(), fix)
 		return true, nil
-	case serverFailed && server.GaveUp():
+	case serverFailed && server.GaveUp() && !server.LacksKeyring():
 		lines := sandbox.Errors(server.Tail) // MySQL lists every object that keeps it from upgrading
 		if len(lines) == 0 {
 			lines = []string{err.Error()}

@@ -50,6 +50,9 @@ func (e *ServerError) GaveUp() bool {
 	return !status.Signaled() || status.Signal() != syscall.SIGKILL
 }
 
+// LacksKeyring reports whether MySQL has found encrypted data, but has not loaded its keyring. Only its log says so.
+func (e *ServerError) LacksKeyring() bool { return strings.Contains(e.Tail, "keyring is not loaded") }
+
 // exitError returns a [ServerError] for a server that has exited during action.
 func (s *Server) exitError(action string) error {
 	err := s.exitErr
