@@ -101,6 +101,9 @@ func planRehearsal(ctx context.Context, cfg *config.Config) (*backup.Recovery, e
 		return nil, &usageError{errors.New("backup.store is not set, and " + needsBackup)}
 	}
 	backups, err := backupsOfCluster(ctx, cfg)
+	if errors.Is(err, errNoBackup) { // its advice is a flag that this command lacks
+		err = fmt.Errorf("%w in %s", errNoBackup, backupPlaces(cfg.Backup))
+	}
 	if err != nil {
 		return nil, errors.Join(err, errors.New(needsBackup))
 	}

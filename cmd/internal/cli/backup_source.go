@@ -152,6 +152,8 @@ func listBackups(ctx context.Context, cfg config.Backup) ([]*backup.Backup, erro
 	return backup.List(ctx, cfg)
 }
 
+var errNoBackup = errors.New("there is no backup")
+
 // backupsOfCluster returns the backups of the configured cluster, newest first, without those of a predecessor of the same
 // name. Without a configuration file, all backups must be of one cluster. It fails if any place is unreadable, because
 // that may hold a newer one.
@@ -161,7 +163,7 @@ func backupsOfCluster(ctx context.Context, cfg *config.Config) ([]*backup.Backup
 		return nil, err
 	}
 	if len(backups) == 0 {
-		return nil, fmt.Errorf("there is no backup in %s: name another place with --from", backupPlaces(cfg.Backup))
+		return nil, fmt.Errorf("%w in %s: name another place with --from", errNoBackup, backupPlaces(cfg.Backup))
 	}
 
 	sameCluster := func(newest *backup.Backup) []*backup.Backup {
