@@ -37,6 +37,10 @@ func TestRestoreTestGuards(t *testing.T) {
 			in.Lease.Members = []string{"db3"}
 			in.Lease.Backups.Schedules = map[string]model.BackupSchedule{"db3": {Cron: "@daily", Due: state.StampOf(Now)}}
 		}, "restore-test"},
+		{"older than the primary", func(in *policy.Input) { in.Facts.Self.Version = "8.4.6" }, "backup"},
+		{"newer than the primary", func(in *policy.Input) {
+			Change(in.View, "db1", func(n *state.NodeView) { n.Version = "8.4.6" })
+		}, ""},
 		{"no keys", func(in *policy.Input) { in.Facts.Encrypted.Problem = "the keyring lacks the key" }, "encryption"},
 		{"no space", func(in *policy.Input) { in.Facts.FreeBytes = 1 }, "disk-space"},
 	} {
