@@ -34,7 +34,7 @@ func replicationWithClientCertificates(t *testing.T, engine string) {
 		Engine:        engine,
 		DataMB:        1,
 		SetupDefaults: true,
-		SidecarConfig: map[string]string{"policy.broken_for": brokenFor.String(), "policy.failover_after": "5s"},
+		SidecarConfig: map[string]string{"policy.broken_for": brokenFor.String(), "policy.failover_after": "5s", "backup.store": t.TempDir()},
 		MysqldOptions: []string{"ssl_ca=" + ca.file, "ssl_cert=" + serverCert, "ssl_key=" + serverKey},
 	})
 	db1, db2, db3 := c.Node(1), c.Node(2), c.Node(3)
@@ -107,6 +107,15 @@ func replicationWithClientCertificates(t *testing.T, engine string) {
 		return code == 0, said
 	}))
 	requireReplicasOf(promoted, db1, other)
+
+	must(t, c.WaitAllHealthy(t.Context(), time.Minute))
+	ended := endedRebuildCount(t, other)
+	requireExitCode(t, other, 0, "backup", "--follow")
+	restore := &restoreLab{Cluster: c, backup: awaitRebuildEnd(t, other, ended+1, time.Minute).ID}
+	must(t, promoted.ExecSQL(t.Context(), "DELETE FROM tls.t"))
+	restore.awaitReplicated(t)
+	restore.restoreOn(t, other)
+	requireReplicasOf(other, db1, promoted)
 	requireEqualData(t, c)
 }
 
