@@ -266,11 +266,12 @@ func (d *Detector) trackReportedLoss(view state.View) error {
 // nodesWithLostTransactions returns the nodes that report having transactions which this primary has lost. It also
 // reports whether all other nodes are reachable.
 func (d *Detector) nodesWithLostTransactions(view state.View) (holders []string, allReachable bool) {
-	accepted := d.opts.Leases.State().Accepted
+	cluster := d.opts.Leases.State()
 
 	allReachable = true
 	for _, name := range slices.Sorted(maps.Keys(view.Nodes)) {
-		if name == d.opts.Node {
+		// A node with data from before a restore has transactions that this primary lacks on purpose.
+		if name == d.opts.Node || cluster.Restore.Replaces(name) {
 			continue
 		}
 
@@ -281,7 +282,7 @@ func (d *Detector) nodesWithLostTransactions(view state.View) (holders []string,
 
 		// Ignore a loss from before the last `resilver accept`, which the node may not have seen yet.
 		reported := view.StateOf(name, d.opts.Node, d.opts.MaxReportAge).Get(state.HistoryLost)
-		if !reported.Since.IsZero() && foundAfter(accepted, view, node, reported.Since) {
+		if !reported.Since.IsZero() && foundAfter(cluster.Accepted, view, node, reported.Since) {
 			holders = append(holders, name)
 		}
 	}

@@ -295,6 +295,26 @@ func TestPrimaryLearnsOfItsLossFromReplicas(t *testing.T) {
 	}
 }
 
+// A node that waits for its rebuild after a restore notices what the primary lacks. It reports that while its mysqld is
+// down, as in the swap.
+func TestWhatARestoreDiscardsIsNoLossOfThePrimary(t *testing.T) {
+	s := newFixture(t)
+	s.setPrimary("db2", modeltest.UUID("u2"), modeltest.GTIDs("a:1-3"), "", "binlog.000002@cc")
+	db3 := s.view.Nodes["db3"]
+	db3.Reason, db3.Since = state.HistoryLost, state.StampOf(time.Now())
+	s.view.Nodes["db3"] = db3
+
+	s.consensus.Restore = &state.Restore{Node: "db2", Pending: []string{"db3"}}
+	if condition := s.checkNow(t); condition != nil {
+		t.Fatalf("db3 has data from before the restore, and the primary reports %+v", condition)
+	}
+
+	s.consensus.Restore.Pending = nil
+	if s.checkNow(t) == nil {
+		t.Error("the report of a node with the restored data is ignored")
+	}
+}
+
 // TestResettingTheReplicaClearsTheLoss resets a replica manually after its primary was reset. The replica has nothing
 // left to lose, although it soon has more transactions than before.
 func TestResettingTheReplicaClearsTheLoss(t *testing.T) {
