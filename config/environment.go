@@ -44,7 +44,7 @@ func FromEnvironment(environ []string, fallbacks map[string]string) (string, err
 // RESILVER_POLICY_MODE to policy.mode. It covers the keys in v, which is the section or single key at path.
 func variablePaths(path string, v reflect.Value) map[string]string {
 	if !isSection(v) {
-		return map[string]string{variableName(path): path}
+		return map[string]string{VariableName(path): path}
 	}
 
 	paths := map[string]string{}
@@ -56,7 +56,8 @@ func variablePaths(path string, v reflect.Value) map[string]string {
 	return paths
 }
 
-func variableName(path string) string {
+// VariableName returns the environment variable that sets a key in a container.
+func VariableName(path string) string {
 	return variablePrefix + strings.ToUpper(strings.ReplaceAll(path, ".", "_"))
 }
 
@@ -106,7 +107,7 @@ func writeSection(out *strings.Builder, indent, section string, v reflect.Value,
 		}
 
 		if text, ok := given[path]; ok {
-			fmt.Fprintf(out, "%s%s: %s # %s\n", indent, key, variableToYAML(value, text), variableName(path))
+			fmt.Fprintf(out, "%s%s: %s # %s\n", indent, key, variableToYAML(value, text), VariableName(path))
 		} else if text, ok := fallbacks[path]; ok {
 			fmt.Fprintf(out, "%s%s: %s\n", indent, key, variableToYAML(value, text))
 		}

@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"resilver/config"
 	"resilver/config/quote"
 	"resilver/watchdog/state"
 )
@@ -46,7 +47,7 @@ type backupKey struct {
 
 // BackupDifferencesOf compares the backup settings that the data nodes report. It skips a node that reports none, as
 // those of 0.6 do.
-func BackupDifferencesOf(cluster string, view state.View) (differences []BackupDifference) {
+func BackupDifferencesOf(cluster string, origin config.Origin, view state.View) (differences []BackupDifference) {
 	all := backupSettings{}
 	for name, node := range view.Nodes {
 		if node.Backup != (state.BackupSettings{}) {
@@ -63,11 +64,19 @@ func BackupDifferencesOf(cluster string, view state.View) (differences []BackupD
 			Key:     key.name,
 			Harmful: key.harmful,
 			Text:    key.name + " differs (" + strings.Join(groups, "; ") + "): " + key.effect,
-			Fix: "set the same " + key.name + " on every data node, and run `resilver install` on those that you change; " +
-				"or run `resilver setup --cluster " + quote.Shell(cluster) + " --renew --ssh` with " + key.flag,
+			Fix:     key.howToAlign(cluster, origin),
 		})
 	}
 	return differences
+}
+
+// howToAlign returns the steps that give all nodes the same value.
+func (key backupKey) howToAlign(cluster string, origin config.Origin) string {
+	if origin.InContainer {
+		return "set the same " + config.VariableName(key.name) + " on every data node, and recreate the containers that you change, one at a time"
+	}
+	return "set the same " + key.name + " on every data node, and run `resilver install` on those that you change; " +
+		"or run `resilver setup --cluster " + quote.Shell(cluster) + " --renew --ssh` with " + key.flag
 }
 
 func backupKeys(all backupSettings) []backupKey {

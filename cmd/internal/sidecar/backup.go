@@ -16,15 +16,20 @@ import (
 // buildKeeper builds the component that looks after backup.store.
 func (s *Sidecar) buildKeeper() error {
 	s.keeper = keeper.New(keeper.Options{
-		Node:       s.cfg.Node.Name,
-		Cluster:    s.cfg.Cluster.Name,
-		ConfigPath: s.configPath(),
-		Config:     func() config.Backup { return s.currentConfig().Backup },
-		Raft:       s.raft,
-		Gossip:     s.gossip,
-		Logger:     s.opts.Logger,
+		Node:    s.cfg.Node.Name,
+		Cluster: s.cfg.Cluster.Name,
+		Origin:  s.configOrigin(),
+		Config:  func() config.Backup { return s.currentConfig().Backup },
+		Raft:    s.raft,
+		Gossip:  s.gossip,
+		Logger:  s.opts.Logger,
 	})
 	return nil
+}
+
+// configOrigin says where the operator sets this node's keys. Only containers have a cluster secret.
+func (s *member) configOrigin() config.Origin {
+	return config.Origin{File: s.configPath(), InContainer: s.opts.Secret != nil}
 }
 
 func (s *Sidecar) runKeeper(ctx context.Context) error {

@@ -43,8 +43,8 @@ func (d *daemon) startRestoreTest(ctx context.Context, req admin.RebuildRequest)
 		return admin.RebuildResponse{}, err
 	}
 	if d.currentConfig().Backup.Store == "" {
-		return admin.RebuildResponse{}, admin.UsageErrorf("a restore test reads backup.store: set it in %s, and run `resilver install`; "+
-			"to test a backup in another place, run `resilver restore PATH --to DIR --serve`", d.configPath())
+		return admin.RebuildResponse{}, admin.UsageErrorf("a restore test reads backup.store: %s; "+
+			"to test a backup in another place, run `resilver restore PATH --to DIR --serve`", d.configOrigin().HowToSet("backup.store"))
 	}
 
 	policyReq, err := d.keeper.RestoreTestRequest(ctx, req.Identity)

@@ -92,7 +92,7 @@ func (s *member) clusterStatus(view state.View, cluster model.ConsensusState, wr
 	status.Certificates = admin.CertificateWarnings(certificateExpiries(view), s.certificateRenewal(), now)
 	status.Upgrade = admin.UpgradeOf(view, cluster.Primary)
 	status.CloneObstacles = admin.CloneObstaclesOf(view)
-	status.BackupDifferences = admin.BackupDifferencesOf(s.cfg.Cluster.Name, view)
+	status.BackupDifferences = admin.BackupDifferencesOf(s.cfg.Cluster.Name, s.configOrigin(), view)
 	status.Backups = admin.NewBackupStatus(cluster, view, s.maxReportAge(), now)
 	status.BinlogArchive = admin.NewArchiveStatus(cluster, now)
 	status.NeverSeen = s.roster().NeverSeenAddresses()

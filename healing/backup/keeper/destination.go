@@ -31,14 +31,15 @@ func (k *Keeper) CheckDestination(ctx context.Context, cfg config.Backup, req ad
 	case req.Trigger != state.TriggerBackup:
 		return "", nil
 	case req.To == "" && cfg.Store == "":
-		return "", admin.UsageErrorf("backup.store is not set: set it to a directory or to s3://BUCKET/PREFIX in %s, and run `resilver install`; or use --to with one of backup.dirs", k.opts.ConfigPath)
+		return "", admin.UsageErrorf("backup.store is not set: choose a directory or s3://BUCKET/PREFIX, %s; or use --to with one of backup.dirs",
+			k.opts.Origin.HowToSet("backup.store"))
 	case req.To == "":
 		if err := k.checkWritable(ctx, cfg); err != nil {
 			return "", admin.UsageErrorf("%v", err)
 		}
 		return "", nil
 	case len(cfg.Dirs) == 0:
-		return "", admin.UsageErrorf("--to needs a directory in backup.dirs: add one in %s, and run `resilver install`", k.opts.ConfigPath)
+		return "", admin.UsageErrorf("--to needs a directory in backup.dirs: %s", k.opts.Origin.HowToSet("backup.dirs"))
 	}
 
 	resolved, err := datadir.ResolveBackupDir(req.To, cfg.Dirs)
@@ -86,11 +87,16 @@ func (k *Keeper) probeStore(ctx context.Context, cfg config.Backup) (result stor
 
 	node := k.opts.Node
 	fix := "mount the directory read-write if it is a mount, then run `resilver install` on " + node + ", which creates it and lets the sidecar write to it"
+	reload := "run `systemctl reload resilver`"
+	if k.opts.Origin.InContainer {
+		fix = "create the directory in a volume that the container of " + node + " mounts read-write"
+		reload = "recreate its container"
+	}
 	switch {
 	case errors.Is(err, store.ErrPermissionMissing):
 		fix = "grant it to the credentials of backup.s3 on " + node + "; docs/object-stores.md has a policy"
 	case isS3:
-		fix = "check the bucket and the keys of backup.s3 on " + node + ", then run `systemctl reload resilver`"
+		fix = "check the bucket and the keys of backup.s3 on " + node + ", then " + reload
 	case errors.Is(err, fs.ErrPermission):
 		fix = "let the sidecar's user on " + node + " write to the directory; an NFS export may need no_root_squash"
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):

@@ -48,9 +48,9 @@ type Raft interface {
 
 // Options configure a [Keeper].
 type Options struct {
-	Node       string
-	Cluster    string
-	ConfigPath string // for messages
+	Node    string
+	Cluster string
+	Origin  config.Origin // for messages
 	// Config returns the backup settings that are in effect.
 	Config func() config.Backup
 	Raft   Raft

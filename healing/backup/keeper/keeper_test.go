@@ -106,3 +106,17 @@ func TestBackupsAreLimitedToConfiguredDirectories(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceFitsAContainer(t *testing.T) {
+	k := New(Options{Node: "db1", Origin: config.Origin{File: "/run/resilver/resilver.yaml", InContainer: true}})
+	for want, c := range map[string]struct{ store, to string }{
+		"set RESILVER_BACKUP_STORE": {},
+		"set RESILVER_BACKUP_DIRS":  {to: t.TempDir()},
+		"the container of db1":      {store: filepath.Join(t.TempDir(), "missing")},
+	} {
+		_, err := k.CheckDestination(t.Context(), config.Backup{Store: c.store}, admin.RebuildRequest{Trigger: state.TriggerBackup, To: c.to})
+		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "resilver install") {
+			t.Errorf("got %v, want advice with %q", err, want)
+		}
+	}
+}

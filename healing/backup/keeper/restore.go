@@ -47,7 +47,8 @@ func whyIdentityIsUnseen(cfg config.Backup) string {
 // findReplay returns the backup and the replay that reach the request's target.
 func (k *Keeper) findReplay(ctx context.Context, cfg config.Backup, req admin.RestoreRequest) (model.BackupSummary, error) {
 	if cfg.Store == "" {
-		return model.BackupSummary{}, admin.UsageErrorf("backup.store is not set: set it to the store with the binary log archive in %s, and run `resilver install`", k.opts.ConfigPath)
+		return model.BackupSummary{}, admin.UsageErrorf("backup.store is not set, and must name the store with the binary log archive: %s",
+			k.opts.Origin.HowToSet("backup.store"))
 	}
 	repo, err := backup.Open(cfg)
 	if err != nil {

@@ -76,7 +76,7 @@ func (k *Keeper) CheckPlaintext(ctx context.Context, cfg config.Backup) error {
 // SettingsFindings compares the nodes' backup keys for `resilver doctor`, and checks that this node's fit the store.
 func (k *Keeper) SettingsFindings(ctx context.Context) (found doctor.Findings) {
 	const id = "backup-settings"
-	for _, difference := range admin.BackupDifferencesOf(k.opts.Cluster, k.opts.Gossip.View()) {
+	for _, difference := range admin.BackupDifferencesOf(k.opts.Cluster, k.opts.Origin, k.opts.Gossip.View()) {
 		found.Warn(id, difference.Text, difference.Fix)
 	}
 

@@ -49,7 +49,7 @@ func TestBackupSettingsAreCompared(t *testing.T) {
 			view.Nodes[node] = state.NodeView{Report: state.Report{Backup: SettingsOf(cfg)}}
 		}
 
-		found := admin.BackupDifferencesOf("orders", view)
+		found := admin.BackupDifferencesOf("orders", config.Origin{}, view)
 		if c.want == "" && len(found) > 0 || c.want != "" && (len(found) != 1 || !strings.HasPrefix(found[0].Text, c.want)) {
 			t.Errorf("%s: %+v", name, found)
 		}
