@@ -44,7 +44,7 @@ services:
   arbiter:
     <<: *member
     hostname: arbiter
-    tmpfs: [/run, /var/lib/mysql]                 # otherwise Docker creates an unused volume for the datadir
+    tmpfs: [/run, /var/lib/mysql, /var/tmp]       # otherwise Docker creates unused volumes
     volumes: [arbiter-state:/var/lib/resilver]
     secrets: [arbiter]
     environment:

@@ -11,6 +11,8 @@ COPY resilver /usr/bin/resilver
 RUN mkdir -p /etc/resilver /var/lib/resilver && ln -s /run/resilver/resilver.yaml /etc/resilver/resilver.yaml
 # The datadir and the sidecar's persistent state.
 VOLUME /var/lib/mysql /var/lib/resilver
+# `backup undo` and the suggested `restore --to` write here, also if the root file system is read-only.
+VOLUME /var/tmp
 EXPOSE 3306 7373/tcp 7373/udp 7374 7375
 # A data node is healthy if it is ready for reads or writes, and an arbiter if it is part of a
 # quorum. Uses bash because database images have no HTTP client.

@@ -85,10 +85,12 @@ spec:
             - {name: data, mountPath: /var/lib/resilver, subPath: resilver}
             - {name: run, mountPath: /run}
             - {name: tmp, mountPath: /tmp}
+            - {name: var-tmp, mountPath: /var/tmp}
             - {name: secrets, mountPath: /etc/databases, readOnly: true}
       volumes:
         - {name: run, emptyDir: {medium: Memory}}
         - {name: tmp, emptyDir: {}}
+        - {name: var-tmp, emptyDir: {}}
         - name: secrets
           secret:
             secretName: databases
