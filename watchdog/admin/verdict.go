@@ -212,6 +212,9 @@ func (s *Status) failoverSummary() string {
 	if s.FailoverSeconds == nil && s.FailoverConfigured {
 		return "automatic failover is off although it is configured, because the primary has not taken its lease; if this lasts, run `resilver doctor` on the primary"
 	}
+	if s.FailoverSeconds == nil && s.needsReplicaAdvice() {
+		return "automatic failover is off, and the cluster has no replica. Fix: " + state.AddServersHint
+	}
 	if s.FailoverSeconds == nil {
 		return "automatic failover is off (it needs policy.failover=auto, mode heal and three nodes)"
 	}
@@ -230,4 +233,13 @@ func (s *Status) failoverSummary() string {
 		return text + "; no replica has taken over"
 	}
 	return text + "; readiness unknown, because the primary's sidecar has not reported it yet"
+}
+
+// needsReplicaAdvice reports whether the primary is the cluster's only server, and does not report that itself, as it
+// does with policy.failover: auto.
+func (s *Status) needsReplicaAdvice() bool {
+	if len(s.Nodes) != 1 || !s.Quorum || len(s.NeverSeen) > 0 || s.writes().Node == "" {
+		return false
+	}
+	return !state.State{Conditions: s.Nodes[0].Conditions}.Has(state.FailoverInactive)
 }

@@ -73,3 +73,23 @@ func TestFailoverWithoutALeaseDoesNotBlameTheSettings(t *testing.T) {
 		t.Error(text)
 	}
 }
+
+func TestOnlyServerIsAdvisedToAddAnother(t *testing.T) {
+	for name, c := range map[string]struct {
+		change func(*Status)
+		want   bool
+	}{
+		"alone":                       {func(*Status) {}, true},
+		"with a replica":              {func(s *Status) { s.Nodes = append(s.Nodes, NodeStatus{Name: "db2"}) }, false},
+		"before the others have come": {func(s *Status) { s.NeverSeen = []string{"db2:7373"} }, false},
+		"without quorum":              {func(s *Status) { s.Quorum = false }, false},
+		"before its promotion":        {func(s *Status) { s.Writes.Node = "" }, false},
+		"with advice of its own":      {func(s *Status) { s.Nodes[0].Conditions = []state.Condition{{ID: state.FailoverInactive}} }, false},
+	} {
+		s := Status{Node: "db1", Quorum: true, Writes: &state.Writes{Node: "db1"}, Nodes: []NodeStatus{{Name: "db1"}}}
+		c.change(&s)
+		if got := VerdictOf(s).Failover; strings.Contains(got, state.AddServersHint) != c.want {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+}
