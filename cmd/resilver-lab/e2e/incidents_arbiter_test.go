@@ -153,7 +153,7 @@ func arbiterIsRemovedAndAdded(r *incidentRun) {
 	r.pause(10 * time.Second)
 	r.awaitCommits(false)
 
-	must(r.t, r.ReinstallArbiter(r.ctx))
+	must(r.t, r.Arbiter.ReinstallSidecar(r.ctx, r.db1))
 	must(r.t, r.Arbiter.StartSidecar())
 	r.awaitFullProtection()
 	r.requireDowntimeBelow(noStall)

@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"maps"
 	"os"
 	"regexp"
 	"strings"
@@ -49,6 +50,9 @@ func TestLossOfTheMainSite(t *testing.T) {
 		{incident{name: "manual-failover", async: true, policy: map[string]string{"policy.failover": "never"}}, []string{book.remove, book.promoteBySQL}},
 	} {
 		c.loopback, c.clients = true, 2
+		policy := map[string]string{"lease.ttl": "20s"} // no clone starts for that long after the removal
+		maps.Copy(policy, c.policy)
+		c.policy = policy
 		for _, engine := range lab.Engines() {
 			t.Run(c.name+"/"+engine, func(t *testing.T) {
 				t.Parallel()
@@ -84,15 +88,40 @@ func loseMainSite(r *incidentRun, steps []string) {
 
 	r.awaitCommits(true)
 	must(r.t, r.WaitRecordedAsPrimary(r.ctx, r.db3, time.Minute))
-	if r.managed != "" {
-		r.awaitNextStep("resilver setup --cluster NAME --add NODE=ADDRESS --ssh --provision", true)
-	}
+	r.awaitNextStep("resilver setup --cluster NAME --add NODE=ADDRESS --ssh --provision", true)
 
 	missing, err := r.db3.MissingRows(r.ctx, replicated)
 	must(r.t, err)
 	if len(missing) > 0 || len(replicated) == 0 {
 		r.t.Errorf("db3 lacks %d of the %d rows that it had replicated", len(missing), len(replicated))
 	}
+	getBackToThreeNodes(r)
+}
+
+// getBackToThreeNodes adds two empty servers and moves the role to one of them. A lab has no SSH and no systemd, so it
+// takes the steps of `resilver setup --add --provision` itself, and it reuses the names of the lost nodes.
+func getBackToThreeNodes(r *incidentRun) {
+	for _, n := range []*lab.Node{r.db1, r.db2} {
+		must(r.t, n.ReinstallSidecar(r.ctx, r.db3))
+		must(r.t, n.ResetToEmptyServer(r.ctx))
+		must(r.t, n.StartSidecar())
+		must(r.t, lab.Poll(r.ctx, 90*time.Second, 2*time.Second, n.Name+" to be provisioned", func(context.Context) (bool, string) {
+			code, said := runResilver(r.t, n, "rebuild", "--provision", "--follow")
+			return code == 0, said
+		}))
+		must(r.t, n.WaitReplicating(r.ctx, time.Minute))
+	}
+
+	if r.managed != "" {
+		r.awaitFullProtection()
+	}
+	must(r.t, r.WaitAllHealthy(r.ctx, time.Minute))
+	r.command(r.db3, "switch", r.db1.Name)
+	must(r.t, r.WaitRecordedAsPrimary(r.ctx, r.db1, time.Minute))
+	r.awaitCommits(false)
+
+	r.clients.Stop()
+	requireEqualData(r.t, r.Cluster)
 }
 
 // adviceAboutLostNodes matches a line of `status` that tells the operator to do something with db1 or db2, or that

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"time"
 
@@ -59,35 +57,6 @@ func (c *Cluster) firewallArbiter(ctx context.Context) error {
 // AllowArbiterSQL lets the arbiter reach the SQL ports, until the lab's network is created again.
 func (c *Cluster) AllowArbiterSQL(ctx context.Context) error {
 	return c.updateFirewall(ctx, "flush table bridge firewall")
-}
-
-// ReinstallArbiter prepares the stopped arbiter to join as a new node after `resilver node remove`.
-// It deletes the arbiter's state, and gives it a new certificate and the current gossip key.
-func (c *Cluster) ReinstallArbiter(ctx context.Context) error {
-	arbiter := c.Arbiter
-	for _, path := range []string{arbiter.StateDir(), arbiter.certFile(), arbiter.keyFile()} {
-		if err := os.RemoveAll(path); err != nil {
-			return err
-		}
-	}
-	if err := c.issueCert(ctx, arbiter); err != nil {
-		return err
-	}
-
-	// The removal has rotated the gossip key.
-	var current admin.KeyResponse
-	if err := c.Node(1).RunResilverJSON(ctx, &current, "node", "key"); err != nil {
-		return err
-	}
-	key, err := os.ReadFile(current.File)
-	if err != nil {
-		return fmt.Errorf("read the current gossip key: %w", err)
-	}
-	keyFile := filepath.Join(arbiter.dir, "gossip.key")
-	if err := os.WriteFile(keyFile, key, 0o600); err != nil {
-		return err
-	}
-	return arbiter.SetConfig(map[string]string{"cluster.gossip_key_file": keyFile})
 }
 
 // isHealthyArbiterIn reports whether a status lists the node as a healthy arbiter.
