@@ -153,7 +153,7 @@ func (u *majorUpgrade) rehearse(m *machine) {
 
 	for _, node := range u.nodes() {
 		node.sh("rm " + tuningFile)
-		u.follow(node, heading, 2)
+		u.follow(node, heading, 3)
 	}
 	u.define(fmt.Sprintf(rankProcedure, "`vector`"))
 	u.awaitArchived(time.Now())
