@@ -103,7 +103,7 @@ func (r *Rehearsal) upgrade(ctx context.Context, datadir string) (usable bool, _
 		r.problem(kindUpgrade, "", err.Error(), fix)
 		return true, nil
 	case serverFailed && server.GaveUp() && !server.LacksKeyring():
-		lines := sandbox.Errors(server.Tail) // MySQL lists every object that keeps it from upgrading
+		lines := sandbox.Errors(server.Tail) // each may name another object
 		if len(lines) == 0 {
 			lines = []string{err.Error()}
 		}
