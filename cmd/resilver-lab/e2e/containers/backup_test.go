@@ -74,7 +74,7 @@ func backUpAndRestore(t *testing.T, engine string) {
 
 func (b *backups) turnOn() {
 	b.t.Log("backups are turned on in a running cluster")
-	identity, err := age.GenerateX25519Identity()
+	identity, err := age.GenerateX25519Identity() //nolint:staticcheck // the kind that distributions' age-keygen makes
 	if err != nil {
 		b.t.Fatal(err)
 	}
