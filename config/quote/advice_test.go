@@ -15,7 +15,7 @@ import (
 // safeValueNames matches the variables and functions that may appear in a command unquoted. Names of nodes, clusters,
 // guards and rebuilds consist of letters, digits, dots and dashes, and some functions return whole commands that are
 // already quoted.
-var safeValueNames = regexp.MustCompile(`(?i)^(id|pid|node|cluster|again|forgetting|moving|joining|closing|startReplica|correctPosition|setSourceSideSQL|quotedCommand|RevokeReadOnlyBypass|RepointStatement)$`)
+var safeValueNames = regexp.MustCompile(`(?i)^(id|pid|node|cluster|again|forgetting|moving|joining|closing|startReplica|correctPosition|setSourceSideSQL|detachSQL|quotedCommand|RevokeReadOnlyBypass|RepointStatement)$`)
 
 var verb = regexp.MustCompile(`%(?:\[(\d+)\])?[-+# .0-9]*[a-zA-Z%]`)
 
