@@ -76,7 +76,7 @@ func removeAbandonedHomes(tmp string) {
 		if unix.Lstat(path, &info) != nil || info.Mode&unix.S_IFMT != unix.S_IFDIR || int(info.Uid) != os.Geteuid() {
 			continue
 		}
-		lock, err := os.Open(filepath.Join(path, inUseName))
+		lock, err := safefile.Open(filepath.Join(path, inUseName))
 		if err != nil {
 			continue
 		}
