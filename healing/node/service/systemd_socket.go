@@ -34,6 +34,10 @@ func (s *Systemd) mayConnect(ctx context.Context) error {
 	wouldActivate := false
 	err := withSystemd(ctx, mayConnectTimeout, "list socket units", func(ctx context.Context, conn *dbus.Conn) error {
 		unit, err := queryUnit(ctx, conn, s.opts.Unit)
+		// Once a unit is masked, an alias of it becomes a unit of its own, which is down even while mysqld runs.
+		if last := s.lastUnit.Load(); err == nil && unit.hidesSockets() && last != nil && last.id != unit.id {
+			unit, err = queryUnit(ctx, conn, last.id)
+		}
 		if err != nil {
 			return err
 		}

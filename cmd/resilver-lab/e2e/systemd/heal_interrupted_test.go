@@ -21,6 +21,7 @@ func operatorThenSocketClients(f *fleet, l *ledger.Writer) {
 	m.sh("systemctl mask " + unit)
 	awaitRefusal(m, "service", "is masked")
 	done()
+	m.requireStaysIn(unit, "active", 3*time.Second) // several probes must still reach the masked server
 	awaitRefusal(m, "service", "is masked")
 	m.sh("systemctl stop " + unit + "; systemctl unmask " + unit)
 	awaitRefusal(m, "", "was stopped")
