@@ -42,7 +42,7 @@ func newerServer(t *testing.T, engine string) *lab.Server {
 func withoutPlugins(t *testing.T, c *lab.Cluster, server *lab.Server, libraries ...string) string {
 	t.Helper()
 	if server.Root == "" {
-		t.Skip("the server is installed, so its plugins cannot be left out")
+		t.Fatal("plugins can be left out only of an unpacked server: take the installed one off the PATH")
 	}
 	prefix := filepath.Join(c.Dir, "unpacked")
 	runShell(t, c, c.Dir, fmt.Sprintf("mkdir -p %[1]s/lib/plugin && cp -r %[2]s %[1]s/bin && ln -s %[3]s/usr/share %[1]s && "+
