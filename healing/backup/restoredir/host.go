@@ -113,7 +113,7 @@ func (h *Host) FindServer(ctx context.Context, m *backup.Manifest, version, bina
 	if version != m.ServerVersion {
 		origin = "was upgraded to"
 	}
-	return sandbox.ServeOptions{}, fmt.Errorf("backup %s %s %s %s, but %s: install %s, or name its mysqld with --mysqld PATH",
+	return sandbox.ServeOptions{}, fmt.Errorf("backup %s %s %s %s, but %s: install %s, or name a mysqld of that or the next release series with --mysqld PATH",
 		m.ID, origin, series.Engine(m.Flavor), version, strings.Join(problems, ", and "), series.Name(m.Flavor, sandbox.VersionNumber(version)))
 }
 
