@@ -31,7 +31,7 @@ const (
 	hintResetMetadata = "if the source still has every transaction in the relay logs, run `STOP REPLICA[ {channel}]; <RESET REPLICA|RESET REPLICA[ {channel}]; CHANGE MASTER[ {channel}] TO MASTER_USE_GTID=slave_pos>; START REPLICA[ {channel}]` on {self} to fetch them again"
 
 	hintRejoin      = "run `resilver rejoin` on {self} to archive any errant transactions and replicate from {node}"
-	hintErrant      = "replay them on the primary, or run `resilver rejoin` on {self} to archive them and roll them back (docs/errant.md)"
+	hintErrant      = "replay them on the primary, or run `resilver rejoin` on {self} to archive and remove them, which may need a rebuild (docs/errant.md)"
 	hintSetReadOnly = "run `SET GLOBAL <super_|>read_only=ON` on {self}; `policy.former_primary: close` does this automatically"
 	hintScan        = "[{way}; ]for details, run `resilver scan --status` on {self}"
 	hintFreeSpace   = "free space on {self} or enlarge the file system; mysqld resumes within a minute, or must be started if it is down"

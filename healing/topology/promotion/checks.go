@@ -294,7 +294,7 @@ func (p *planner) checkErrant(c *Candidate) Finding {
 		finding.Reason += ": " + state.OneLine(c.Errant.String())
 	}
 	if p.assumesLivePrimary() {
-		finding.Fix = "run `resilver rejoin` on " + c.Name + " to archive them and roll them back"
+		finding.Fix = "run `resilver rejoin` on " + c.Name + " to archive and remove them, which may need a rebuild"
 	}
 	return finding
 }
