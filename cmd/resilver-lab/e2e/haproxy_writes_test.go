@@ -40,12 +40,8 @@ func writesFollow(t *testing.T, engine string) {
 	t.Logf("db1 died: /primary found db2 %s after it was followed, a write %s", answers.firstClaimAfter(db2, followed), time.Since(followed).Round(time.Millisecond))
 
 	must(t, errors.Join(db1.StartServer(t.Context()), db1.StartSidecar())) // as it was: its option file lets it accept writes
-	must(t, lab.WaitFor(t.Context(), time.Minute, "db1 to be closed", func(ctx context.Context) (bool, string) {
-		closed, err := db1.QueryValue(ctx, "SELECT @@global.read_only")
-		return closed == "1", fmt.Sprint(closed, err)
-	}))
+	repointOnceReadOnly(t, db1, db2)
 	w.awaitNode(db2)
-	must(t, db1.ReplicateFrom(t.Context(), db2))
 
 	must(t, db1.WaitReplicating(t.Context(), time.Minute))
 	goOn = pauseUntilCaughtUp(t, w, db2, db1) // a planned switch loses nothing
@@ -58,15 +54,31 @@ func writesFollow(t *testing.T, engine string) {
 	injectFault(t, c, db3, "row-missing")
 	awaitHealed(t, db3, 1)
 
-	promoteLikeFailoverTool(t, db2, db3) // while the old one lives and accepts writes
+	// The former primary stays writable, and commits a transaction that no replica receives.
+	must(t, db3.ReplicateFrom(t.Context(), db2))
+	must(t, db2.ExecSQL(t.Context(), "STOP REPLICA"))
+	must(t, db1.ExecSQL(t.Context(), "INSERT INTO lab.faults (note) VALUES ('its own')"))
+	promoteLikeFailoverTool(t, db2)
 	followed = time.Now()
 	w.awaitNode(db2)
 	t.Logf("db1 lives on: /primary found db2 %s after it was followed", answers.firstClaimAfter(db2, followed))
 
 	// What it has taken by itself is named once it follows: MySQL's replicates all the same.
-	must(t, db1.ExecSQL(t.Context(), "INSERT INTO lab.faults (note) VALUES ('its own')", "SET GLOBAL read_only=ON"))
-	must(t, db1.ReplicateFrom(t.Context(), db2))
+	repointOnceReadOnly(t, db1, db2)
 	awaitReportedReason(t, db3, db1, map[string]state.ID{lab.MySQL: state.StoppedByErrant, lab.MariaDB: state.AheadOfSource}[engine], "")
+}
+
+// repointOnceReadOnly waits until its sidecar has set a former primary read-only, and makes it a replica. The sidecar
+// then disconnects all clients, which can interrupt the first attempt.
+func repointOnceReadOnly(t *testing.T, former, primary *lab.Node) {
+	t.Helper()
+	must(t, lab.WaitFor(t.Context(), time.Minute, former.Name+" to be read-only and repointed", func(ctx context.Context) (bool, string) {
+		if readOnly, err := former.QueryValue(ctx, "SELECT @@global.read_only"); readOnly != "1" {
+			return false, fmt.Sprint("read_only is ", readOnly, err)
+		}
+		err := former.ReplicateFrom(ctx, primary)
+		return err == nil, fmt.Sprint(err)
+	}))
 }
 
 // pauseUntilCaughtUp pauses the writer until the other nodes have caught up with the primary.
