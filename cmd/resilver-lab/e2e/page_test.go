@@ -46,6 +46,11 @@ func TestStatusPage(t *testing.T) {
 	}
 	backups, err := endedRebuilds(t.Context(), broken, broken.Name)
 	must(t, err)
+
+	// On a busy machine, the copy can take less time than the browser needs to start.
+	copyEnds := filepath.Join(t.TempDir(), "go-on")
+	restartWithFailpoint(t, broken, "stage.end=wait:"+copyEnds)
+	must(t, c.WaitAllHealthy(t.Context(), time.Minute))
 	injectFault(t, c, broken, "row-missing")
 	must(t, lab.WaitFor(t.Context(), time.Minute, broken.Name+" to copy", func(ctx context.Context) (bool, string) {
 		self, err := broken.OwnStatus(ctx)
@@ -59,6 +64,7 @@ func TestStatusPage(t *testing.T) {
 	pictures := cmp.Or(os.Getenv("RESILVER_SCREENSHOTS"), t.TempDir())
 	chromium(t, page, "--window-size=1100,1340", "--screenshot="+filepath.Join(pictures, "page.png"))
 	chromium(t, page, "--window-size=500,1760", "--force-dark-mode", "--screenshot="+filepath.Join(pictures, "page-phone.png"))
+	must(t, os.WriteFile(copyEnds, nil, 0o644))
 
 	// What somebody wrote stays text.
 	if code, said := runResilver(t, donor, "pause", "--node", donor.Name, "--reason", `<img src=x onerror="document.title='taken'">`); code != 0 {
