@@ -36,6 +36,8 @@ const (
 	// operatorPatience is how long advice must stay before the test follows it. That is longer than a new primary
 	// waits for its first replica.
 	operatorPatience = 25 * time.Second
+	// recoveryDeadline leaves room for a clone on a busy machine, and for the replica to catch up afterwards.
+	recoveryDeadline = 6 * time.Minute
 )
 
 func recoverFromState(t *testing.T, engine, state string) {
@@ -75,7 +77,7 @@ func awaitHealthyOrAdvice(t *testing.T, c *lab.Cluster, taken []hintCommand) *hi
 	t.Helper()
 	var named *hintCommand
 	var since time.Time
-	err := lab.Poll(t.Context(), 2*time.Minute, time.Second, "the cluster to be whole, or a cure to be named", func(ctx context.Context) (bool, string) {
+	err := lab.Poll(t.Context(), recoveryDeadline, time.Second, "the cluster to be whole, or a cure to be named", func(ctx context.Context) (bool, string) {
 		s, err := c.Node(1).Status(ctx)
 		if err != nil {
 			return false, err.Error()

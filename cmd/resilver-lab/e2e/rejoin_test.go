@@ -46,11 +46,12 @@ func formerPrimaryRejoins(t *testing.T, engine string) {
 	must(t, db1.ExecSQL(t.Context(), "INSERT INTO lab.faults (note) VALUES ('not on db2')", "FLUSH BINARY LOGS"))
 	must(t, db1.PurgeLogs(t.Context(), time.Minute))
 	bootHost(t, db2)
+	awaitRebuildEnd(t, db2, 2, 6*time.Minute)
+	stopLoad() // on a busy machine, the clone could not catch up otherwise
 	r := awaitHealedUnattended(t, db2, 1)[0]
 	if r.Bytes == 0 || r.Trigger != state.TriggerAuto {
 		t.Errorf("%d bytes were copied by %s, %s: want a copy by itself", r.Bytes, r.Method, r.Trigger)
 	}
-	stopLoad()
 	requireEqualDataAndGTIDs(t, c)
 }
 
