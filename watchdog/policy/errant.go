@@ -134,5 +134,5 @@ func (e *evaluator) checkNoErrantData() {
 
 // RejoinHint returns the hint for a node that cannot rejoin because of errant transactions.
 func RejoinHint(node, primary string) string {
-	return fmt.Sprintf("run `resilver rejoin` on %s to archive them for replay, roll them back and replicate from %s; `policy.errant: archive` does this automatically", node, primary)
+	return fmt.Sprintf("run `resilver rejoin` on %s to archive them for replay, remove them and replicate from %s, which may need a rebuild; `policy.errant: archive` does this automatically", node, primary)
 }
