@@ -63,7 +63,7 @@ func writesFollow(t *testing.T, engine string) {
 	w.awaitNode(db2)
 	t.Logf("db1 lives on: /primary found db2 %s after it was followed", answers.firstClaimAfter(db2, followed))
 
-	// What it has taken by itself is named once it follows: MySQL's replicates all the same.
+	// Once db1 is a replica, status reports its errant transaction. On MySQL, it replicates nevertheless.
 	repointOnceReadOnly(t, db1, db2)
 	awaitReportedReason(t, db3, db1, map[string]state.ID{lab.MySQL: state.StoppedByErrant, lab.MariaDB: state.AheadOfSource}[engine], "")
 }

@@ -47,7 +47,7 @@ func formerPrimaryRejoins(t *testing.T, engine string) {
 	must(t, db1.PurgeLogs(t.Context(), time.Minute))
 	bootHost(t, db2)
 	awaitRebuildEnd(t, db2, 2, 6*time.Minute)
-	stopLoad() // on a busy machine, the clone could not catch up otherwise
+	stopLoad() // on a busy machine, db2 may not catch up while clients write
 	r := awaitHealedUnattended(t, db2, 1)[0]
 	if r.Bytes == 0 || r.Trigger != state.TriggerAuto {
 		t.Errorf("%d bytes were copied by %s, %s: want a copy by itself", r.Bytes, r.Method, r.Trigger)
