@@ -307,6 +307,9 @@ func (r *Reconciler) finishSwitchover(
 	ctx context.Context, facts *switchoverFacts, downtimeStart time.Time, releaseLocks func(), result *model.SwitchoverResult,
 ) error {
 	promptedAt := time.Now()
+	ctx, stopWatching := r.whilePrimaryIs(ctx, facts.candidate)
+	defer stopWatching()
+
 	nodes := slices.DeleteFunc(facts.reachableNodes(), facts.isRebuilding) // a node in a rebuild is repointed later
 	outcomes := askAll(nodes, func(node string) (time.Duration, error) {
 		if node != r.opts.Node {
@@ -333,6 +336,9 @@ func (r *Reconciler) finishSwitchover(
 	}
 
 	promoted := outcomes[facts.candidate]
+	if primary := r.record().Node; promoted.err != nil && primary != facts.candidate {
+		return fmt.Errorf("%s was replaced by %s during its promotion, see `resilver status`: %w", facts.candidate, primary, promoted.err)
+	}
 	if promoted.err != nil {
 		return fmt.Errorf("%s is recorded as the primary, and its sidecar keeps trying to make it writable, see `resilver status`: %w", facts.candidate, promoted.err)
 	}
@@ -344,6 +350,24 @@ func (r *Reconciler) finishSwitchover(
 	result.WriteDowntimeSeconds = new((promptedAt.Sub(downtimeStart) + promoted.value).Seconds())
 	r.opts.Logger.Info("switchover complete", "to", facts.candidate, "rested", *result.WriteDowntimeSeconds)
 	return nil
+}
+
+// whilePrimaryIs returns a context that ends once the record names another primary. A candidate whose host has crashed
+// never answers, and this node may be the one that has to take the role from it.
+func (r *Reconciler) whilePrimaryIs(ctx context.Context, node string) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var watcher sync.WaitGroup
+	watcher.Go(func() {
+		for retry.Wait(ctx, roundInterval) == nil {
+			if r.record().Node != node {
+				cancel()
+			}
+		}
+	})
+	return ctx, func() {
+		cancel()
+		watcher.Wait()
+	}
 }
 
 // SwitchoverStatus implements [model.Peer]. It reports this server's state, and tests whether it could replicate from
