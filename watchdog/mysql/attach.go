@@ -12,7 +12,18 @@ import (
 // ResetSource stops replication, and removes the configuration and the relay logs of every channel. It does nothing if
 // replication is not configured.
 func (s *Server) ResetSource(ctx context.Context) error {
-	return s.withSession(ctx, func(ss *session) error { return ss.version.resetSource(ctx, ss) })
+	return s.withSession(ctx, func(ss *session) error {
+		if err := ss.version.resetSource(ctx, ss); err != nil || ss.version.flavor != flavorMySQL {
+			return err
+		}
+
+		// MySQL keeps its channels in InnoDB tables, so a crash would bring them back unless the redo log is synced.
+		flushAtCommit, err := ss.queryScalar(ctx, "read innodb_flush_log_at_trx_commit", "SELECT @@GLOBAL.innodb_flush_log_at_trx_commit AS answer")
+		if err != nil || flushAtCommit == "1" {
+			return err
+		}
+		return ss.exec(ctx, slowTimeout, "flush the redo log", "FLUSH LOCAL ENGINE LOGS")
+	})
 }
 
 // coordinatorsAwaitingPartialTransaction lists MySQL's coordinator threads that have applied everything except a
