@@ -64,6 +64,15 @@ var crashIncidents = []incident{
 		want: outcome{newPrimary: true, command: "resilver switch db2"},
 	},
 	{
+		name:     "crash-new-primary-power-cut",
+		semiSync: true,
+		mysqld:   []string{"sync_binlog=0", "innodb_flush_log_at_trx_commit=2", "innodb_flush_log_at_timeout=30"},
+		policy:   slowFailover,
+		ownDisks: true,
+		event:    newPrimaryLosesPowerInPromotion,
+		want:     outcome{downtime: restartDowntime},
+	},
+	{
 		name:     "crash-primary-truncates-its-log",
 		engines:  []string{lab.MariaDB},
 		semiSync: true,
@@ -200,6 +209,22 @@ func primaryFallsBehindInPowerCut(r *incidentRun) {
 		r.checkRows(r.awaitCommits(false), outcome{})
 	}
 	r.t.Fatal("no power cut has lost a transaction")
+}
+
+// newPrimaryLosesPowerInPromotion cuts the power of a new primary that has taken writes, but whose switchover is not
+// recorded as done yet.
+func newPrimaryLosesPowerInPromotion(r *incidentRun) {
+	gate := r.gateAt(r.db2, "switch-opened")
+	var switchover sync.WaitGroup
+	defer switchover.Wait()
+	switchover.Go(func() { r.t.Logf("the switchover ends with: %v", r.db1.RunResilver(r.ctx, "switch", "db2")) })
+
+	awaitGateReached(r.t, gate)
+	r.awaitCommits(true)
+	r.powerCut(r.db2)
+	if primary := r.awaitCommits(false); primary == r.db2 {
+		r.t.Error("db2 takes writes again, although sound replicas have all that it had")
+	}
 }
 
 func (r *incidentRun) crashAndRestart(n *lab.Node) {

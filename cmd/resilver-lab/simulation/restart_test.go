@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"resilver/cmd/resilver-lab/simulation/machine"
 	"resilver/watchdog/mysql/mysqlsim"
 	"resilver/watchdog/state"
 )
@@ -49,6 +50,73 @@ func TestRestartedPrimaryThatIsBehindHandsOver(t *testing.T) {
 				c.expectReplacement(db1, 0, failoverAfter+5*time.Second)
 				c.AwaitHealthy()
 			})
+		})
+	}
+}
+
+// crashInPromotion makes the host lose the commits that it takes as the new primary, before that role change is recorded
+// as done. The replicas have them. It returns once the power is cut and changeRole has returned.
+func (n *Node) crashInPromotion(down time.Duration, changeRole func()) {
+	n.c.must(n.SQL("SET GLOBAL sync_binlog = 0"))
+	n.c.relaxDurability(n)
+	frozen := n.AtStep("reaches switch-opened", func(*Step) {
+		n.Freeze("the sidecar", n.Sidecar, time.Minute)
+		machine.After(time.Second, func() { n.PowerCycle(down) })
+	})
+	changeRole()
+	frozen()
+	n.c.Sleep(time.Second)
+}
+
+// switchUnanswered runs a switchover whose outcome the command may not learn.
+func (n *Node) switchUnanswered(to *Node) {
+	_, _ = n.Resilver("switch", to.Name)
+}
+
+func TestNewPrimaryThatIsBehindIsReplaced(t *testing.T) {
+	crash := func(db1, _ *Node) { db1.KillServer(2 * failoverAfter) }
+	inParallel(t)
+	for name, test := range map[string]struct {
+		changeRole func(db1, db2 *Node)
+		down       time.Duration
+	}{
+		"in a failover":         {crash, time.Second},
+		"in a switchover":       {(*Node).switchUnanswered, time.Second},
+		"back after a failover": {(*Node).switchUnanswered, 4 * failoverAfter},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onBothEngines(t, failoverSetup("", Managed), func(c *Cluster) {
+				db1, db2, _ := c.firstThree()
+				db2.crashInPromotion(test.down, func() { test.changeRole(db1, db2) })
+				c.AwaitNewPrimary(db2, restartWait)
+				c.AwaitHealthy()
+			})
+		})
+	}
+}
+
+func TestNewPrimaryThatIsBehindWaitsForAnOperator(t *testing.T) {
+	inParallel(t)
+	for name, decide := range map[string]func(db2 *Node){
+		"switch": func(db2 *Node) { db2.Switch("db3") },
+		"accept": func(db2 *Node) {
+			db2.c.excuseLoss("an operator accepts that")
+			db2.c.SkipDataCheck()
+			db2.MustRun("accept", "db2")
+			db2.AwaitWritable(restartWait)
+		},
+	} {
+		subScenario(t, name, withoutAutomaticFailover(mysqlsim.MySQL), func(c *Cluster) {
+			db1, db2, _ := c.firstThree()
+			db2.crashInPromotion(time.Second, func() { db1.switchUnanswered(db2) })
+			c.ExpectNoWritable(restartWait, c.Nodes...)
+			c.ExpectText(db2.Condition(state.PrimaryBehind).Hint(), "`resilver switch db", "`resilver accept db2`")
+			db2.MustRefuse("open")
+
+			decide(db2)
+			if c.Primary() != db2 {
+				c.AwaitHealthy()
+			}
 		})
 	}
 }

@@ -35,8 +35,8 @@
 //     drains the clients (drain.go). It then sets mysqld read-only, and waits until the candidate has applied
 //     everything. Any failure makes it writable again.
 //  3. It records the candidate as the primary, at [state.StagePromoting]. From here on there is no rollback.
-//  4. The other nodes repoint themselves. The candidate makes its server writable, and records
-//     [state.StageDone] (writable.go).
+//  4. The other nodes repoint themselves. The candidate removes its source, makes its server writable, and records
+//     [state.StageDone] (writable.go). If it crashes in between, it is checked like any restarted primary.
 //
 // The old primary cannot write because its own sidecar has set it read-only before proposing the candidate.
 //

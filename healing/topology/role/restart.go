@@ -464,7 +464,7 @@ func (r *Reconciler) switchRestarted(
 	ctx context.Context, record *state.PrimaryRecord, req model.SwitchoverRequest,
 ) (result model.SwitchoverResult, handled bool, err error) {
 	obs := r.opts.Server.Observe(ctx)
-	if !obs.Reachable || obs.Writable() || obs.ServerUUID != record.ServerUUID || primaryIsChanging(record) {
+	if !obs.Reachable || obs.Writable() || obs.ServerUUID != record.ServerUUID || !r.mayHaveLostCommits(record, &obs) {
 		return result, false, nil
 	}
 
@@ -513,9 +513,15 @@ func (r *Reconciler) switchRestarted(
 	return result, true, nil
 }
 
-// primaryIsChanging reports whether a role change is in progress and was not aborted.
-func primaryIsChanging(record *state.PrimaryRecord) bool {
-	return record.ChangeInProgress() && record.RoleChange.AbortReason == ""
+// mayHaveLostCommits reports whether this read-only primary must be compared with its replicas before it takes writes.
+// During a role change, that holds only for the old primary after an abort, and for a new primary that has restarted
+// since it may have been writable: it takes writes before the change is recorded as done.
+func (r *Reconciler) mayHaveLostCommits(record *state.PrimaryRecord, obs *state.Observation) bool {
+	if !record.ChangeInProgress() || record.RoleChange.AbortReason != "" {
+		return true
+	}
+	restarted := !record.EarlierRuns.Has(r.opts.Node, obs.RunID)
+	return record.Stage() == state.StagePromoting && r.saved.Promoting && restarted
 }
 
 // guard returns the result of the safety check for `resilver switch` on a restarted primary. It passes if a replica can
@@ -540,7 +546,7 @@ func (c *restartCheck) guard() model.Guard {
 // has lost transactions that a replica is known to have. It is also so if this node has proposed a replica as the new
 // primary, and that proposal may still take effect. Unlike checkRestart, it does not wait for unreachable nodes.
 func (r *Reconciler) refuseIfBehind(ctx context.Context, record *state.PrimaryRecord, obs *state.Observation) error {
-	if record == nil || obs.Writable() || primaryIsChanging(record) {
+	if record == nil || obs.Writable() || !r.mayHaveLostCommits(record, obs) {
 		return nil
 	}
 

@@ -22,7 +22,8 @@ type PersistentState struct {
 	WritableRestoredFor state.Stamp `json:"reopened,omitzero"`
 
 	// Promoting is set from just before a role change makes the server writable until that change is done. If an
-	// operator chooses another primary meanwhile, the promotion must be undone.
+	// operator chooses another primary meanwhile, the promotion must be undone. If mysqld restarts, it may have lost
+	// commits.
 	Promoting bool `json:"opens,omitempty"`
 	// MayRunEvents is set at a promotion, or when this node stops being the primary, until its scheduled events are disabled.
 	MayRunEvents bool `json:"may_run_events,omitempty"`

@@ -44,8 +44,7 @@ func (r *Reconciler) promote(
 			return writableAt, err
 		}
 	}
-	if change.AbortReason != "" {
-		// The old primary keeps its role, but may have crashed meanwhile.
+	if r.mayHaveLostCommits(record, obs) {
 		if err := r.checkRestart(ctx, record, obs); err != nil {
 			return writableAt, err
 		}
@@ -156,7 +155,7 @@ func (r *Reconciler) undoPromotion(ctx context.Context) error {
 	return nil
 }
 
-// activatePrimary makes the server writable and removes its source. This is the part of a promotion that load
+// activatePrimary removes the server's source and makes it writable. This is the part of a promotion that load
 // balancers wait for. It returns the record to continue with. writableAt is zero if the server was already writable.
 func (r *Reconciler) activatePrimary(
 	ctx context.Context, record *state.PrimaryRecord, obs *state.Observation,
@@ -164,10 +163,19 @@ func (r *Reconciler) activatePrimary(
 	defer r.markBusy()()
 
 	if !obs.Writable() {
-		r.markPromoting()
 		if err := r.prepareForWrites(ctx, record.RoleChange, obs); err != nil {
 			return record, writableAt, err
 		}
+		r.markPromoting()
+	}
+	// Before the first write: a server that crashes with its source would come back as a replica, which skips the
+	// transactions that it has written and lost.
+	if len(obs.Sources) > 0 {
+		if err := r.needForRoleChange(ctx, (*replication.Hold).RemoveSource); err != nil {
+			return record, writableAt, err
+		}
+	}
+	if !obs.Writable() {
 		record = r.awaitSemiSyncReplicas(ctx, record)
 		if err := r.setServerWritable(ctx, record.RoleChange.SemiSync); err != nil {
 			return record, writableAt, err
@@ -175,11 +183,7 @@ func (r *Reconciler) activatePrimary(
 		writableAt = time.Now()
 	}
 	r.opts.Failpoint("switch-opened")
-
-	if len(obs.Sources) > 0 {
-		err = r.needForRoleChange(ctx, (*replication.Hold).RemoveSource)
-	}
-	return record, writableAt, err
+	return record, writableAt, nil
 }
 
 // setServerWritable makes the local server writable; nothing else in this package does. semiSync holds the operator's
@@ -209,6 +213,10 @@ func (r *Reconciler) setServerWritable(ctx context.Context, semiSync map[string]
 // prepareForWrites waits until the server has applied the GTID position that the role change has recorded, and then
 // stops replication.
 func (r *Reconciler) prepareForWrites(ctx context.Context, change *state.RoleChange, obs *state.Observation) error {
+	if r.saved.Promoting && len(obs.Sources) == 0 {
+		return nil // an earlier attempt has done so; what a crash has cost since is for checkRestart to judge
+	}
+
 	// The candidate has already reached this position, unless its host has crashed since.
 	if err := r.opts.Server.WaitForPosition(ctx, change.Position, finalApplyTimeout); err != nil {
 		return fmt.Errorf("wait for the transactions of %s: %w; if they never arrive, promote %[1]s manually and run `resilver accept --role-only %[3]s`", change.From, err, quote.Shell(change.From))
