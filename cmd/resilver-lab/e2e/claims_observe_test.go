@@ -250,10 +250,23 @@ func (c *claimChecker) checkDowntime(ctx context.Context, primary *lab.Node) {
 			isolatedFor = defaultPrimaryLease
 		}
 
-		if understated || recorded-seen > tolerance+isolatedFor {
+		// If the new primary crashes before its promotion is recorded, the record includes that outage too.
+		secondOutage := c.outageBefore(record.Ended.Time, ended)
+
+		if understated || recorded-seen-secondOutage > tolerance+isolatedFor {
 			c.t.Errorf("false claim: the failover to %s is recorded with a downtime of %s, but the clients had %s", record.Node, recorded, seen)
 		}
 	}
+}
+
+// outageBefore returns how long the clients had gone without a commit at the time end, counting from since at the earliest.
+func (c *claimChecker) outageBefore(end, since time.Time) time.Duration {
+	for _, commit := range c.clients.Load().Commits() {
+		if commit.Acknowledged.After(since) && commit.Acknowledged.Before(end) {
+			since = commit.Acknowledged
+		}
+	}
+	return max(0, end.Sub(since))
 }
 
 func (c *claimChecker) outageAround(promoted time.Time, from, to string) (began, ended time.Time) {
