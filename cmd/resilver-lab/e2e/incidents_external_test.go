@@ -75,12 +75,13 @@ func (f *feed) attach(primary *lab.Node) {
 	f.sql(primary, fmt.Sprintf(change, f.server.Address, f.server.Port), start)
 }
 
-// writeAndAwait adds a row on the external server, and waits until a node has all of them.
+// writeAndAwait adds a row on the external server, and waits until a node has all of them. One that was just rebuilt
+// first has to apply the clients' commits since its clone.
 func (f *feed) writeAndAwait(n *lab.Node) {
 	f.t.Helper()
 	f.rows++
 	f.sql(f.server, fmt.Sprintf("INSERT INTO feed.t VALUES (%d)", f.rows))
-	must(f.t, lab.WaitFor(f.ctx, 30*time.Second, "the external rows to reach "+n.Name, func(ctx context.Context) (bool, string) {
+	must(f.t, lab.WaitFor(f.ctx, recoveryLimit, "the external rows to reach "+n.Name, func(ctx context.Context) (bool, string) {
 		count, err := n.QueryValue(ctx, "SELECT COUNT(*) FROM feed.t")
 		return count == fmt.Sprint(f.rows), fmt.Sprint(count, err)
 	}))
