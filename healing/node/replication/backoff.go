@@ -44,7 +44,7 @@ type failure struct {
 func (b *backoff) postponed(now time.Time, current cause) map[Step]error {
 	if current != b.cause {
 		b.cause = current
-		b.reset()
+		b.reset(now)
 	}
 	maps.DeleteFunc(b.failures, func(_ Step, f failure) bool { return now.Sub(f.until) > longPauses.limit })
 
@@ -58,9 +58,9 @@ func (b *backoff) postponed(now time.Time, current cause) map[Step]error {
 }
 
 // reset ends all pauses. The errors are kept, so that they are not logged again.
-func (b *backoff) reset() {
+func (b *backoff) reset(now time.Time) {
 	for step, f := range b.failures {
-		b.failures[step] = failure{err: f.err, until: time.Now()}
+		b.failures[step] = failure{err: f.err, until: now}
 	}
 }
 

@@ -181,7 +181,7 @@ func (r *Reconciler) passIsDue(ctx context.Context) (req request, due bool) {
 func (r *Reconciler) Sync(ctx context.Context) error {
 	r.yieldToRoleChange(ctx)
 	r.mu.Lock()
-	r.backoff.reset()
+	r.backoff.reset(time.Now())
 	r.mu.Unlock()
 
 	// A row repair keeps its hold, but ends as soon as it notices the new primary.
