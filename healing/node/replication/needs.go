@@ -177,7 +177,8 @@ func (h *Hold) QuiesceApplier(ctx context.Context) error {
 	})
 }
 
-// StopForPromotion stops both threads. They are started again if another node becomes the primary after all.
+// StopForPromotion stops both threads. They are started again if another node becomes the primary before the source is
+// removed.
 func (h *Hold) StopForPromotion(ctx context.Context) error {
 	return h.run(ctx, Command{Run: h.reconciler.opts.Server.StopReplica, Stops: Both})
 }

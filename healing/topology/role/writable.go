@@ -166,6 +166,7 @@ func (r *Reconciler) activatePrimary(
 		if err := r.prepareForWrites(ctx, record.RoleChange, obs); err != nil {
 			return record, writableAt, err
 		}
+		record = r.awaitSemiSyncReplicas(ctx, record)
 		r.markPromoting()
 	}
 	// Before the first write: a server that crashes with its source would come back as a replica, which skips the
@@ -176,7 +177,6 @@ func (r *Reconciler) activatePrimary(
 		}
 	}
 	if !obs.Writable() {
-		record = r.awaitSemiSyncReplicas(ctx, record)
 		if err := r.setServerWritable(ctx, record.RoleChange.SemiSync); err != nil {
 			return record, writableAt, err
 		}
