@@ -26,7 +26,7 @@ type Reconciler struct {
 	actionLock      chan struct{}
 	saved           PersistentState   // readers without actionLock use Standing.Saved
 	lastActionAt    time.Time         // observations from before this time are out of date
-	lastWritableObs state.Observation // the last observation in which the server was writable
+	lastWritableObs state.Observation // the last in which the server was writable; zero once it is a replica
 	restartTimer    restartTimer
 	precheck        leasePrecheck
 	pluginError     error // of the last attempt to load the semi-sync plugins
@@ -208,6 +208,8 @@ func (r *Reconciler) handleObservation(ctx context.Context, obs state.Observatio
 	}
 	if obs.Writable() {
 		r.lastWritableObs = obs
+	} else if record := r.record(); record != nil && record.Node != r.opts.Node {
+		r.lastWritableObs = state.Observation{}
 	}
 
 	r.updateSavedState(r.record(), &obs)

@@ -280,7 +280,9 @@ func (r *Reconciler) semiSyncOf(record *state.PrimaryRecord) map[string]string {
 	if lease := cmp.Or(record.CurrentLease(), r.saved.ReleasedLease); lease != nil {
 		return lease.SemiSync
 	}
-	if record.Stage() != "" && !r.saved.Async {
+	// saved.Async describes this node's last time as the primary, which a promotion in progress is not.
+	promoting := record.Stage() == state.StagePromoting && record.RoleChange.AbortReason == ""
+	if promoting || record.Stage() != "" && !r.saved.Async {
 		return record.RoleChange.SemiSync
 	}
 	return nil
