@@ -214,7 +214,9 @@ func (r *Reconciler) setServerWritable(ctx context.Context, semiSync map[string]
 // stops replication.
 func (r *Reconciler) prepareForWrites(ctx context.Context, change *state.RoleChange, obs *state.Observation) error {
 	if r.saved.Promoting && len(obs.Sources) == 0 {
-		return nil // an earlier attempt has done so; what a crash has cost since is for checkRestart to judge
+		// An earlier attempt has reached the position and removed the source, so nothing more can arrive. If mysqld has
+		// crashed since, checkRestart has compared it with its replicas.
+		return nil
 	}
 
 	// The candidate has already reached this position, unless its host has crashed since.
