@@ -36,6 +36,19 @@ func TestForeignClusterAndKeyRefused(t *testing.T) {
 	}
 }
 
+// A port check closes its connection without a word, and so does an overloaded member whose deadline has passed.
+func TestEmptyConnectionIsNotCalledAnotherCluster(t *testing.T) {
+	var lines syncBuffer
+	options := testOptions("db1")
+	options.Logger = slog.New(slog.NewTextHandler(&lines, nil))
+	_ = dialNode(t, "tcp", startNode(t, options)).Close()
+
+	eventually(t, "a hint in the log", func() bool { return strings.Contains(lines.String(), "hint=") })
+	if logged := lines.String(); !strings.Contains(logged, "port check") {
+		t.Errorf("the log says:\n%s", logged)
+	}
+}
+
 // During a rotation, two nodes may encrypt with different keys as long as each has both.
 func TestSecondaryKeyIsAccepted(t *testing.T) {
 	next := bytes.Repeat([]byte{8}, 32)

@@ -17,6 +17,7 @@ const repeatedLineInterval = 30 * time.Second
 
 // logHints explain the memberlist log lines that an operator would not understand. The first match applies.
 var logHints = []struct{ substring, hint string }{
+	{`unacceptable label ""`, "the sender named no cluster: it is a port check or another program, or a sidecar that timed out"},
 	{"unacceptable label", "the other node belongs to another cluster: compare cluster.name and the addresses in cluster.join"},
 	{"label header", "the other node belongs to another cluster: compare cluster.name and the addresses in cluster.join"},
 	{"installed keys could decrypt", "the other node uses a different gossip key: compare cluster.gossip_key_file"},
