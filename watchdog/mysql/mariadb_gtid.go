@@ -31,12 +31,16 @@ func (r *row) mariadbGTIDs(name string) gtidset.Set {
 	return set
 }
 
+// mariadbPositions selects the replicated and the logged GTIDs. The server reads them one after the other, and a
+// transaction is logged before it counts as replicated. In the other order, one that commits in between would seem to
+// be missing from the binary log.
+const mariadbPositions = "@@GLOBAL.gtid_slave_pos AS pos, @@GLOBAL.gtid_binlog_state AS state"
+
 // executedGTIDs returns the set of all transactions that the server has applied. That is the union of two variables.
 // gtid_binlog_state covers the binary log, with the last GTID of each domain and server_id. gtid_slave_pos also covers
 // transactions that were replicated without being logged.
 func (mariaDB) executedGTIDs(ctx context.Context, ss *session) (string, error) {
-	r, err := ss.queryRow(ctx, "read gtid_binlog_state and gtid_slave_pos",
-		"SELECT @@GLOBAL.gtid_binlog_state AS state, @@GLOBAL.gtid_slave_pos AS pos")
+	r, err := ss.queryRow(ctx, "read gtid_binlog_state and gtid_slave_pos", "SELECT "+mariadbPositions)
 	if err != nil {
 		return "", err
 	}

@@ -38,7 +38,7 @@ func mariadbServerQuery(byStatement string) string {
 		@@GLOBAL.report_host AS report_host, @@GLOBAL.report_port AS report_port,
 		@@GLOBAL.bind_address AS bind_address, @@GLOBAL.hostname AS hostname, @@GLOBAL.port AS port,
 		@@GLOBAL.read_only AS read_only, @@GLOBAL.log_bin AS log_bin, @@GLOBAL.binlog_format AS log_format,
-		@@GLOBAL.log_slave_updates AS log_updates, @@GLOBAL.gtid_binlog_state AS state, @@GLOBAL.gtid_slave_pos AS pos,
+		@@GLOBAL.log_slave_updates AS log_updates, ` + mariadbPositions + `,
 		@@GLOBAL.rpl_semi_sync_master_enabled AS semi_sync, @@GLOBAL.gtid_domain_id AS own_domain,
 		@@GLOBAL.rpl_semi_sync_master_wait_no_slave AS waits_alone, @@GLOBAL.rpl_semi_sync_slave_enabled AS replica_side,
 		(SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON') AS galera,

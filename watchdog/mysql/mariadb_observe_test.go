@@ -3,6 +3,7 @@ package mysql
 import (
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -49,6 +50,31 @@ func TestMariaDBObserve(t *testing.T) {
 	if n := countProbeStatements(t, p.replica, "information_schema.GLOBAL_STATUS"); n > 5 {
 		t.Errorf("observing takes %d statements, want at most 5", n)
 	}
+}
+
+// A transaction that commits during a probe must not look like one that was replicated without being logged.
+func TestMariaDBBusyReplicaReportsNothingAsPurged(t *testing.T) {
+	p := mariaPair(t)
+	before := p.waitHealthy(t).Purged
+	p.replica.mustExec(t, "STOP SLAVE SQL_THREAD")
+	p.source.mustExec(t, "BEGIN NOT ATOMIC FOR i IN 1..1000 DO "+
+		"INSERT INTO t.a VALUES (4712, 'busy'); DELETE FROM t.a WHERE id = 4712; END FOR; END")
+	last := p.source.queryValue(t, "SELECT @@gtid_binlog_pos")
+	p.replica.mustExec(t, "START SLAVE SQL_THREAD")
+
+	var probes sync.WaitGroup
+	deadline := time.Now().Add(2 * time.Minute)
+	for range 4 {
+		probes.Go(func() {
+			for obs := (state.Observation{}); obs.Replicated != last && time.Now().Before(deadline); {
+				if obs = p.replica.server.Observe(t.Context()); obs.Reachable && obs.Purged != before {
+					t.Errorf("%q counts as purged, want %q", obs.Purged, before)
+				}
+			}
+		})
+	}
+	probes.Wait()
+	p.waitHealthy(t)
 }
 
 func TestMariaDBSemiSync(t *testing.T) {

@@ -202,8 +202,7 @@ func timeToFill(limitBytes, currentBytes, writtenBytes uint64, period time.Durat
 // purgedGTIDs returns the transactions that are in none of the server's binary logs, and so cannot be sent to a
 // replica.
 func (d mariaDB) purgedGTIDs(ctx context.Context, ss *session) (string, error) {
-	r, err := ss.queryRow(ctx, "read gtid_binlog_state and gtid_slave_pos",
-		"SELECT @@GLOBAL.gtid_binlog_state AS state, @@GLOBAL.gtid_slave_pos AS pos, @@GLOBAL.log_bin AS log_bin")
+	r, err := ss.queryRow(ctx, "read gtid_binlog_state and gtid_slave_pos", "SELECT "+mariadbPositions+", @@GLOBAL.log_bin AS log_bin")
 	if err != nil {
 		return "", err
 	}
