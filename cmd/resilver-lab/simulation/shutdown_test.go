@@ -84,6 +84,34 @@ func TestShutdownOfAPausedReplicaKeepsWritesRunning(t *testing.T) {
 	})
 }
 
+// A busy host takes seconds between the announcement and the stop.
+func TestStoppingReplicaDoesNotStartToAcknowledge(t *testing.T) {
+	onBothEngines(t, switchingOnShutdown(2, Managed), func(c *Cluster) {
+		began, db1, db2 := machine.Now(), c.Node("db1"), c.Node("db2")
+		db2.shutDownHost(5 * time.Second)
+		db2.CutReplication(db1, 20*time.Second)
+		c.Sleep(18 * time.Second)
+
+		db2.announceStop()
+		c.Sleep(25 * time.Second)
+		db2.PowerCycle(30 * time.Second)
+		c.Sleep(20 * time.Second)
+		c.ExpectDowntime(began, 2*time.Second)
+	})
+}
+
+func TestStoppingReplicaLeavesSemiSyncAlthoughThePrimaryIsSlow(t *testing.T) {
+	onBothEngines(t, switchingOnShutdown(2, Managed), func(c *Cluster) {
+		began, db1, db2 := machine.Now(), c.Node("db1"), c.Node("db2")
+		db1.Freeze("sidecar", db1.Sidecar, 5500*time.Millisecond)
+		db2.announceStop()
+		c.Sleep(2 * time.Second)
+		db2.PowerCycle(30 * time.Second)
+		c.Sleep(20 * time.Second)
+		c.ExpectDowntime(began, 2*time.Second)
+	})
+}
+
 func TestShutdownChoosesAnEligibleReplica(t *testing.T) {
 	inParallel(t)
 	for name, disqualify := range map[string]func(*Node){

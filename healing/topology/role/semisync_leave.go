@@ -3,7 +3,6 @@ package role
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"resilver/watchdog/model"
@@ -25,9 +24,7 @@ const (
 // once. A rebuild or repair must call it before stopping the I/O thread or discarding the relay log, and call rejoin
 // when it has finished. It fails with [model.ErrLastAcknowledger] if commits would block without this replica.
 func (r *Reconciler) LeaveSemiSync(ctx context.Context) (rejoin func(), err error) {
-	r.opts.Standing.healers.Add(1)
-	rejoin = sync.OnceFunc(func() { r.opts.Standing.healers.Add(-1) })
-
+	rejoin = r.opts.Standing.stayOutOfSemiSync()
 	if r.record().ManagedSemiSync() == nil {
 		return rejoin, nil
 	}

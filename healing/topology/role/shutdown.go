@@ -211,19 +211,19 @@ func refusalReason(result *model.SwitchoverResult) string {
 
 // leaveForShutdown makes this replica stop acknowledging semi-sync commits until the planned stop of its mysqld has
 // ended. Otherwise, if it is the only semi-sync replica, commits would block for the time in the configuration key
-// policy.failover_after. A failover would also have to wait for this replica while its host is down. A failure is only
-// logged.
+// policy.failover_after. A failover would also have to wait for this replica while its host is down.
+//
+// mysqld may run for a while yet. So the request to stay out stands whatever the result: the primary must not enlist
+// this replica meanwhile, and can still release it if it was too slow to do so here.
 func (r *Reconciler) leaveForShutdown(ctx context.Context) {
-	if r.ownAcknowledgerEntry() == nil {
+	if r.record().ManagedSemiSync() == nil {
 		return
 	}
+	r.plannedStop.rejoinAtEnd(r.opts.Standing.stayOutOfSemiSync())
 
 	ctx, cancel := context.WithTimeout(ctx, shutdownLeaveTimeout)
 	defer cancel()
-	rejoin, err := r.LeaveSemiSync(ctx)
-	if err != nil {
-		r.opts.Logger.Warn("this replica stops without leaving semi-sync; commits may wait for it", "error", err)
-		return
+	if err := r.leaveSemiSync(ctx); err != nil {
+		r.opts.Logger.Warn("this replica stops before it has left semi-sync; commits may wait for it", "error", err)
 	}
-	r.plannedStop.rejoinAtEnd(rejoin)
 }

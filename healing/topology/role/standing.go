@@ -1,6 +1,7 @@
 package role
 
 import (
+	"sync"
 	"sync/atomic"
 
 	"resilver/healing/node/replication"
@@ -19,7 +20,7 @@ type Standing struct {
 	Saved          *statedir.File[PersistentState] // from [OpenState]
 
 	demotion atomic.Int32
-	healers  atomic.Int32 // callers of [Reconciler.LeaveSemiSync] that have not rejoined
+	healers  atomic.Int32 // callers of stayOutOfSemiSync that have not rejoined
 }
 
 // demotion is how far a switchover that this node coordinates has got with its own server.
@@ -45,6 +46,12 @@ func (s *Standing) Of(obs *state.Observation) replication.Standing {
 		PredatesRestore: s.Consensus.State().Restore.Replaces(s.Node),
 		LeftSemiSync:    s.leftSemiSync(),
 	}
+}
+
+// stayOutOfSemiSync asks the primary not to rely on this replica's acknowledgements, until rejoin is called.
+func (s *Standing) stayOutOfSemiSync() (rejoin func()) {
+	s.healers.Add(1)
+	return sync.OnceFunc(func() { s.healers.Add(-1) })
 }
 
 func (s *Standing) leftSemiSync() bool { return s.healers.Load() > 0 }
