@@ -115,6 +115,7 @@ func TestMemoryStaysBounded(t *testing.T) {
 
 	peakMiB := func(t *testing.T, cfg config.Backup, threads int) int {
 		t.Setenv("GOMAXPROCS", "16")
+		t.Setenv("GOGC", "") // the caller may have raised it for the compiler
 		cfg.CompressionThreads = threads
 		out, err := childJob{Config: withAge(t, cfg), Dir: data, Manifest: scheduled("a", 0), UnpackTo: t.TempDir()}.command(t).Output()
 		must(t, err)
