@@ -197,7 +197,8 @@ func TestRecentMatchInAMonthOfTransactions(t *testing.T) {
 		}
 		interrupt()
 		_ = search.Wait()
-		if requests == 0 || requests > 200 || !strings.HasSuffix(output, " --before 0-1-23\n") {
+		hasAdvice := strings.Contains(output, " --before 0-1-23\n") && strings.HasSuffix(output, " 0-1-23 > undo.sql\n")
+		if requests == 0 || requests > 200 || !hasAdvice {
 			t.Errorf("after %d requests, the output is:\n%s", requests, output)
 		}
 	}
