@@ -350,6 +350,7 @@ func clusterRestoreWithoutWritablePrimary(t *testing.T, engine string) {
 	}
 	requireExitCode(t, db1, 0, "resume", "--node", db1.Name)
 	c.requireOrders(t, backedUpOrders, c.Nodes...)
+	must(t, c.WaitAllHealthy(t.Context(), 2*time.Minute)) // db1's rebuild needs the primary until it has ended
 
 	c.dropShop(t)
 	must(t, db2.StopServer(t.Context()))
