@@ -192,6 +192,10 @@ func (d *Detector) checkPrimary(ctx context.Context, view state.View, local mysq
 		return d.applyAcceptance(ctx, local)
 	}
 
+	if !d.describesCurrentData(local.Observation) {
+		return nil
+	}
+
 	loss := d.detectReusedGTIDs(ctx, primary, local)
 	if loss == nil {
 		var conclusive bool
@@ -209,6 +213,12 @@ func (d *Detector) checkPrimary(ctx context.Context, view state.View, local mysq
 		}
 	}
 	return d.applyAcceptance(ctx, local)
+}
+
+// describesCurrentData reports whether a probe is known to be of the data that is now in the datadir. After a swap, the
+// last probe still has the GTIDs and relay logs of the replaced data, although the new server may already answer.
+func (d *Detector) describesCurrentData(probe state.Observation) bool {
+	return probe.At.After(d.startedAt) && probe.At.After(d.dataChangedAt)
 }
 
 // requireServer returns an error if this node's mysqld does not answer a query. The last probe of a server that is down

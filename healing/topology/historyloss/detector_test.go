@@ -1,6 +1,7 @@
 package historyloss
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -36,6 +37,7 @@ type fixture struct {
 	datadir       string
 	paths         map[string]string // mysqld's path variables
 	relayLogGTIDs string            // received, and not executed yet
+	probedAt      time.Time         // the last successful probe; zero means just now
 
 	// The rest of the cluster.
 	view         state.View
@@ -53,6 +55,7 @@ func (s *fixture) State() model.ConsensusState { return s.consensus }
 
 func (s *fixture) LastSeen() (mysqld.LastSeen, error) {
 	obs := state.Observation{
+		At:         cmp.Or(s.probedAt, time.Now()),
 		ServerUUID: modeltest.UUID("u2"),
 		Executed:   s.server.executed,
 		Sources:    []state.SourceStatus{{Retrieved: s.relayLogGTIDs}},

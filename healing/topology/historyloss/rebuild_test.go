@@ -32,6 +32,7 @@ func TestResetIsDetectedAfterARebuild(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			s := newFixture(t)
 			s.rebuild(t)
+			s.checkNow(t) // sees the swap, before the new server's first probe
 			s.setPrimary("db1", modeltest.UUID("u1"), executed, "", "binlog.000007@aa")
 			s.comparedAt = time.Now()
 			if err := s.check(t.Context()); err != nil || s.DataCondition() != nil {
@@ -40,6 +41,36 @@ func TestResetIsDetectedAfterARebuild(t *testing.T) {
 			s.setPrimary("db1", modeltest.UUID("u1"), modeltest.GTIDs("a:1-5"), "", "binlog.000001@bb")
 			if s.checkNow(t) == nil {
 				t.Error("the reset was not noticed")
+			}
+		})
+	}
+}
+
+// TestRelayLogsOfReplacedDataAreNoLoss checks a clone whose mysqld answers queries, but has not been probed yet.
+func TestRelayLogsOfReplacedDataAreNoLoss(t *testing.T) {
+	for name, restartsSidecar := range map[string]bool{"same sidecar": false, "restarted sidecar": true} {
+		t.Run(name, func(t *testing.T) {
+			s := newFixture(t)
+			s.relayLogGTIDs, s.probedAt = modeltest.GTIDs("a:1-3"), time.Now()
+			s.rebuild(t)
+			if restartsSidecar {
+				s.checkNow(t)
+				restarted, err := New(s.opts)
+				if err != nil {
+					t.Fatal(err)
+				}
+				s.Detector = restarted
+			}
+
+			s.server.executed = modeltest.GTIDs("a:1-2")
+			s.setPrimary("db3", modeltest.UUID("u3"), s.server.executed, "", "binlog.000001@bb")
+			if condition := s.checkNow(t); condition != nil {
+				t.Fatalf("before the first probe: %+v", condition)
+			}
+
+			s.relayLogGTIDs, s.probedAt = "", time.Time{}
+			if condition := s.checkNow(t); condition != nil || s.state.Primary.Node != "db3" {
+				t.Errorf("after the first probe: %+v, with the baseline %+v", condition, s.state.Primary)
 			}
 		})
 	}
