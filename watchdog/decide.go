@@ -110,6 +110,9 @@ func (l *Loop) Evaluate(ctx context.Context, req policy.RebuildRequest) (model.D
 	}
 
 	facts := l.opts.Gatherer.GatherFacts(ctx, l.opts.Cluster.View(), req)
+	if req.Manual && l.opts.AwaitElection != nil {
+		l.opts.AwaitElection(ctx) // one may have begun meanwhile, and nothing repeats an operator's request
+	}
 	input := l.policyInput(l.opts.Cluster.View(), l.opts.Leases.State(), l.opts.Policy())
 	switch {
 	case facts.Self.Reachable && needsFreshCause(input.State, req):

@@ -103,6 +103,8 @@ type LoopOptions struct {
 	// Busy reports whether this sidecar is briefly changing the server, for a row repair or a role
 	// change. Probes are ignored meanwhile, because the replication threads that it stops would look like a fault.
 	Busy func() bool
+	// AwaitElection blocks while a Raft election may be in progress.
+	AwaitElection func(context.Context)
 	// Backup is reported to the other nodes. It changes only with a restart of the sidecar.
 	Backup state.BackupSettings
 	// VerifiedSeries returns the release series for which a clone has been test-started here. It is

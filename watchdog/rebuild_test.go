@@ -67,6 +67,26 @@ func TestRebuildOfADeadServerWhoseProbesTimeOut(t *testing.T) {
 	}
 }
 
+// electionDuringFacts is a Gatherer during whose queries the Raft leader gives up the leadership.
+type electionDuringFacts struct{ observedOnly }
+
+func (g electionDuringFacts) GatherFacts(ctx context.Context, view state.View, req policy.RebuildRequest) policy.Facts {
+	g.lease.Quorum = false
+	return g.observedOnly.GatherFacts(ctx, view, req)
+}
+
+func TestManualRequestOutlastsAnElectionDuringItsChecks(t *testing.T) {
+	f := &fakeCollaborators{view: Cluster(), lease: model.ConsensusState{Quorum: true}}
+	l := f.newLoop(Broken().Policy)
+	l.opts.Node, l.opts.Healer, l.opts.Gatherer = "db2", observedOnly{f}, electionDuringFacts{observedOnly{f}}
+	l.opts.AwaitElection = func(context.Context) { f.lease.Quorum = true }
+
+	decision, _ := l.Evaluate(t.Context(), policy.RebuildRequest{Manual: true})
+	if !slices.ContainsFunc(decision.Guards, func(g model.Guard) bool { return g.ID == "lease" && g.Verdict == model.Pass }) {
+		t.Errorf("the lease guard did not pass: %+v", model.Failing(decision.Guards))
+	}
+}
+
 // The Raft leader opens the circuit breaker if a node requests the lease for the fault that it was just healed of.
 func TestRebuildRightAfterRowRepair(t *testing.T) {
 	const failed = "0-1-7"

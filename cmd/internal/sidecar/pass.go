@@ -55,6 +55,7 @@ func (s *Sidecar) buildLoop() (err error) {
 		Confirmer:  s.confirmer,
 		Logger:     s.opts.Logger,
 
+		AwaitElection:    s.raft.AwaitElection,
 		SavedRemedies:    remedies.Get(),
 		SaveRemedies:     remedies.Set,
 		SavedSkips:       skips.Get(),
