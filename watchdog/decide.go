@@ -111,7 +111,8 @@ func (l *Loop) Evaluate(ctx context.Context, req policy.RebuildRequest) (model.D
 
 	facts := l.opts.Gatherer.GatherFacts(ctx, l.opts.Cluster.View(), req)
 	if req.Manual && l.opts.AwaitElection != nil {
-		l.opts.AwaitElection(ctx) // one may have begun meanwhile, and nothing repeats an operator's request
+		// A Raft election may have begun during GatherFacts. Unlike an automatic request, a manual one is not retried.
+		l.opts.AwaitElection(ctx)
 	}
 	input := l.policyInput(l.opts.Cluster.View(), l.opts.Leases.State(), l.opts.Policy())
 	switch {
