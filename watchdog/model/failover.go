@@ -139,7 +139,7 @@ type FailoverStatus struct {
 	HostUptime time.Duration `json:"host_uptime,omitempty"`
 	// ChecksCrashes is always true. Release 0.6 reads it, and without it does not promote the node after a crash.
 	ChecksCrashes bool `json:"checks_crashes,omitempty"`
-	// EarlierExecuted is what the primary had executed well before it was last seen; empty if unknown.
+	// EarlierExecuted is what the primary had executed well before it failed; empty if unknown.
 	EarlierExecuted string `json:"earlier,omitempty"`
 }
 

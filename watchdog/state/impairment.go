@@ -21,6 +21,15 @@ func (s State) Impairment() Condition {
 	return Condition{}
 }
 
+// ImpairmentOf returns the [State.Impairment] in a node's last report, however old, dated by this node's clock.
+func (v View) ImpairmentOf(node string) Condition {
+	report := v.Nodes[node]
+	impairment := report.ReportedState().Impairment()
+	offset, _ := v.ClockOffset(node, v.Self)
+	impairment.Since = StampOf((-offset).Convert(impairment.Since.Time))
+	return impairment
+}
+
 // CannotCommit reports whether clients are known to be unable to commit, even if the server is writable.
 func (s State) CannotCommit() bool { return s.Impairment().ID != "" || s.Has(SemiSyncWait) }
 

@@ -58,7 +58,7 @@ func newArbiter(cfg *config.Config, opts Options) (*Arbiter, error) {
 func (a *Arbiter) buildVoter() error {
 	a.trackSettings(func(*config.Config) {})
 	a.leaseVoter = fence.NewLeaseVoter(a.raft.Primary)
-	a.voter = &role.Arbiter{Consensus: a.raft, LeaseVoter: a.leaseVoter}
+	a.voter = &role.Arbiter{Consensus: a.raft, LeaseVoter: a.leaseVoter, View: a.gossip.View}
 	a.portWitness = &liveness.PortWitness{View: a.gossip.View, Connect: mysql.ProbeTCP}
 	return nil
 }

@@ -77,6 +77,38 @@ func TestFailoverOfAnImpairedPrimaryCountsTheWholeOutage(t *testing.T) {
 	})
 }
 
+// A primary keeps reporting its last commits while its disk hangs. They must not age meanwhile.
+func TestHungDiskDoesNotMakeReplicasStale(t *testing.T) {
+	inParallel(t)
+	for layout, arbiter := range map[string]bool{"three servers": false, "an arbiter": true} {
+		for end, fail := range map[string]func(*Node, time.Duration){"mysqld hangs": (*Node).hangServer, "the host dies": (*Node).PowerCycle} {
+			for _, behind := range []time.Duration{time.Second, 12 * time.Second} {
+				setup := steppingDown(failoverSetup(mysqlsim.MySQL, Asynchronous))
+				if arbiter {
+					setup.Servers, setup.Arbiter = 2, true
+				}
+				subScenario(t, fmt.Sprint(layout, ", ", end, ", ", behind, " behind"), setup, func(c *Cluster) {
+					db1, db2 := c.Node("db1"), c.Node("db2")
+					c.SkipDataCheck()
+					db1.blockSQLPort(time.Hour)
+					c.Sleep(behind)
+					db1.hangDataDisk(time.Hour)
+					c.Sleep(stallAfter - 10*time.Second)
+					fail(db1, time.Hour)
+
+					if behind > 10*time.Second {
+						c.ExpectNoWritable(3*failoverAfter, db2)
+						c.ExpectText(db2.Condition(state.FailoverBlocked).Object, "fallen behind")
+						return
+					}
+					failover := c.AwaitNewPrimary(db1, 3*failoverAfter).LastFailover()
+					c.Expect(!failover.Lossless, "the status says: %s", failover.DataLossMessage)
+				})
+			}
+		}
+	}
+}
+
 // The primary must not even be fenced, and must report why it does not step down.
 func TestImpairedPrimaryKeepsItsRole(t *testing.T) {
 	const lasts = 2*stallAfter + failoverAfter

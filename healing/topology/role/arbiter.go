@@ -7,6 +7,7 @@ import (
 
 	"resilver/healing/topology/fence"
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 	"resilver/watchdog/sys/retry"
 )
 
@@ -18,6 +19,7 @@ import (
 type Arbiter struct {
 	Consensus  Consensus
 	LeaseVoter *fence.LeaseVoter
+	View       func() state.View
 
 	history primaryHistory
 }
@@ -39,7 +41,7 @@ func (a *Arbiter) Run(ctx context.Context) error {
 func (a *Arbiter) FailoverStatus(context.Context) (status model.FailoverStatus, err error) {
 	status.Liveness, status.Epoch = a.LeaseVoter.Liveness()
 	if record := a.Consensus.Primary(); record != nil {
-		status.EarlierExecuted = a.history.oldGTIDsAtLastSeen(record.ServerUUID)
+		status.EarlierExecuted = a.history.oldGTIDsAtFailure(record, a.View())
 	}
 	return status, nil
 }

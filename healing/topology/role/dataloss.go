@@ -254,9 +254,7 @@ func (p *failoverPlan) summary() *state.Failover {
 	failover.ManagedSemiSync = p.record.SemiSync != nil
 	failover.Missing.Transactions = p.missingCount
 
-	lastReport := p.view.Nodes[p.record.Node]
-	impairment := lastReport.ReportedState().Impairment()
-	impairment.Since = state.StampOf((-failover.LastAliveOffset).Convert(impairment.Since.Time))
+	impairment := p.view.ImpairmentOf(p.record.Node)
 	_, stoppedAt := estimateImpairmentTimes(impairment, p.lastCommitAt)
 	if impairment.ID != "" && stoppedAt.Before(failover.LastAliveAt.Time) {
 		failover.StalledAt = stoppedAt

@@ -373,7 +373,7 @@ func (r *Reconciler) FailoverStatus(ctx context.Context) (status model.FailoverS
 	status.HostUptime = r.opts.LeaseHolder.HostUptime()
 	status.AutoFailoverDisabled = r.opts.AutoFailoverDisabled()
 	if record := r.record(); record != nil {
-		status.EarlierExecuted = r.history.oldGTIDsAtLastSeen(record.ServerUUID)
+		status.EarlierExecuted = r.history.oldGTIDsAtFailure(record, r.opts.View())
 	}
 
 	ctx, cancel := context.WithTimeout(ctx, failoverStatusTimeout/2)

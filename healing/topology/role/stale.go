@@ -74,13 +74,26 @@ func withdraws(last *model.LastSeen, reported string) bool {
 	return errBefore == nil && errNow == nil && now.Subset(before)
 }
 
-// oldGTIDsAtLastSeen returns the GTIDs of the primary with this UUID that were already old when it was last seen. A
-// GTID is old once the primary has had it for the duration staleAfter. It returns "" if they are unknown.
-func (h *primaryHistory) oldGTIDsAtLastSeen(serverUUID string) string {
+// oldGTIDsAtFailure returns the GTIDs of the primary in record that were already old when it failed, or "" if they are
+// unknown. It failed when it was last seen, or earlier if it has reported that clients cannot commit. Such a primary
+// keeps listing its last commits, although it may be unable to send them.
+func (h *primaryHistory) oldGTIDsAtFailure(record *state.PrimaryRecord, view state.View) string {
+	uuid := record.ServerUUID
 	h.mu.Lock()
-	seenAt := h.seenAt
+	failedAt := h.seenAt
 	h.mu.Unlock()
-	return h.oldGTIDsAt(serverUUID, seenAt).gtids
+
+	if impairment := view.ImpairmentOf(record.Node); impairment.ID != "" {
+		impairedAt, _ := estimateImpairmentTimes(impairment, h.changedAt(uuid))
+		// The oldest GTIDs on record may be of any age, so an impairment does not excuse them.
+		if oldestAged := h.oldestGTIDs(uuid).at.Add(staleAfter); impairedAt.Before(oldestAged) {
+			impairedAt = oldestAged
+		}
+		if impairedAt.Before(failedAt) {
+			failedAt = impairedAt
+		}
+	}
+	return h.oldGTIDsAt(uuid, failedAt).gtids
 }
 
 // oldGTIDsAt returns the GTIDs of the primary with this UUID that were already old at the time t. A GTID is old once
@@ -136,8 +149,7 @@ func (p *failoverPlan) findStale(mostAdvanced *promotion.Candidate) error {
 // earlierPositions returns the GTID sets that the primary is reported to have had some time before it failed. That time
 // span is staleAfter. A set is empty if the reporting node does not know it.
 func (p *failoverPlan) earlierPositions() (positions []string) {
-	// A primary that gives up its role has kept reporting long after its writes stopped. The replicas count staleAfter
-	// back from its last report, which is too late. So use the position that the primary has recorded itself.
+	// A primary that gives up its role has recorded that position itself, if its mysqld answered.
 	if server := p.steppedDownServer(); server != nil {
 		if p.semiSyncWasActive() { // the set may include commits that were never acknowledged
 			return nil

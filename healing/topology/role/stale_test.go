@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"resilver/watchdog/model"
+	"resilver/watchdog/state"
 )
 
 func TestWithdrawnPositionNeverBecomesOld(t *testing.T) {
@@ -14,7 +15,7 @@ func TestWithdrawnPositionNeverBecomesOld(t *testing.T) {
 
 	for elapsed := time.Second; elapsed < 2*staleAfter; elapsed += time.Second {
 		history.add("db1", &model.LastSeen{Executed: "0-1-1", GTIDsOlderBy: elapsed + time.Second, SemiSyncActive: true}, start.Add(elapsed))
-		if old := history.oldGTIDsAtLastSeen("db1"); elapsed >= staleAfter && old != "0-1-1" {
+		if old := history.oldGTIDsAtFailure(&state.PrimaryRecord{ServerUUID: "db1"}, state.View{}); elapsed >= staleAfter && old != "0-1-1" {
 			t.Errorf("after %s the old GTIDs are %q", elapsed, old)
 		}
 	}
