@@ -141,7 +141,7 @@ func (m *crashLab) leftoverProcesses() (left []string, err error) {
 var (
 	keptInArea  = []string{"old", "template-*", "rehearse"}
 	keptInState = []string{"raft", "lock", "last.json", "witness.json", "schema.json", "errant.json", "confirmed.json", "corrections.json", "role.json", "restart.json", "fence.lease", "proven.json", "scan.json", "cures.json", "events.json", "events.log", "events.log.1", "supervise.sock", "supervise.sock.lock", "journal.reserve",
-		"crash.json", "source-account.secret", "dataless.json"}
+		"crash.json", "source-account.secret", "source.json", "dataless.json"}
 )
 
 // leftoverFiles returns the files that a rebuild should have removed from its working directories.
