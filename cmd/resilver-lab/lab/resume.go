@@ -10,6 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/go-sql-driver/mysql"
+
 	"resilver/watchdog/series/seriestest"
 )
 
@@ -51,7 +53,11 @@ func (c *Cluster) RepairReplica(ctx context.Context, n *Node) error {
 	// Restart replication, skipping more each time, until the replica catches up.
 	skip := skipNone
 	for {
-		if err := inj.reattach(ctx, skip); err != nil {
+		err := inj.reattach(ctx, skip)
+		if isThreadRunning(err) { // a sidecar that was reconnecting the I/O thread has started it after our STOP REPLICA
+			err = inj.reattach(ctx, skip)
+		}
+		if err != nil {
 			return fmt.Errorf("repair %s: %w", n.Name, err)
 		}
 		skip, err = inj.nextSkip(ctx)
@@ -59,6 +65,13 @@ func (c *Cluster) RepairReplica(ctx context.Context, n *Node) error {
 			return err
 		}
 	}
+}
+
+// isThreadRunning reports whether the server has refused a statement because a replication thread runs.
+func isThreadRunning(err error) bool {
+	const mustStopOnMariaDB, mustStopOnMySQL = 1198, 3081
+	refusal, ok := errors.AsType[*mysql.MySQLError](err)
+	return ok && (refusal.Number == mustStopOnMariaDB || refusal.Number == mustStopOnMySQL)
 }
 
 // restoreBinaryLogs puts back the intact copies of the primary's binary logs that a fault has damaged or deleted.
