@@ -5,6 +5,7 @@ package e2e
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"maps"
@@ -114,7 +115,8 @@ func rebuildsAndBackupsDuringDDL(t *testing.T, engine string) {
 	}
 }
 
-// TestCloneThatDDLSpoilsIsTakenAgain gives the donor a tool that fails once, as the real one may on a renamed file.
+// TestCloneThatDDLSpoilsIsTakenAgain gives the donor a tool that fails once, after DDL has run, as the real one may on
+// a renamed file.
 func TestCloneThatDDLSpoilsIsTakenAgain(t *testing.T) {
 	t.Parallel()
 	c := upForManualClones(t, lab.MariaDB, 3, nil)
@@ -124,19 +126,34 @@ func TestCloneThatDDLSpoilsIsTakenAgain(t *testing.T) {
 	tools := filepath.Join(c.Dir, "tools")
 	must(t, os.Mkdir(tools, 0o755))
 	realTool := c.ToolPath("mariadb-backup")
-	script := fmt.Sprintf("#!/bin/sh\n[ \"$1\" != --version ] && mkdir %s/failed 2>/dev/null && exit 1\nexec %s \"$@\"\n", marks, realTool)
+	started, spoiled := filepath.Join(marks, "started"), filepath.Join(marks, "spoiled")
+	script := fmt.Sprintf(`#!/bin/sh
+if [ "$1" != --version ] && mkdir %s 2>/dev/null; then
+	until [ -e %s ]; do sleep 0.1; done
+	exit 1
+fi
+exec %s "$@"
+`, started, spoiled, realTool)
 	must(t, os.WriteFile(filepath.Join(tools, "mariadb-backup"), []byte(script), 0o755))
 	must(t, donor.StopSidecar(t.Context()))
 	donor.SetSidecarEnv("PATH=" + tools + ":" + filepath.Dir(realTool) + ":" + os.Getenv("PATH"))
 	must(t, donor.StartSidecar())
 	awaitMembership(t, c)
 
-	whileDDLRuns(t, newDDLGenerator(t, primary), primary, donor, func() {
-		awaitCommand(t, n, 0, "", "rebuild", "--from", donor.Name)
-		if record := awaitHealed(t, n, 1); clonesIn(record) < 2 || record.DonorFault != "" {
-			t.Errorf("healed with %d clones, donor fault %q", clonesIn(record), record.DonorFault)
-		}
-	})
+	spoilErr := make(chan error, 1)
+	go func() {
+		err := lab.WaitFor(t.Context(), time.Minute, "the tool to start", func(context.Context) (bool, string) {
+			_, err := os.Stat(started)
+			return err == nil, fmt.Sprint(err)
+		})
+		spoilErr <- errors.Join(err, primary.ExecSQL(t.Context(), "CREATE TABLE lab.spoiler (id INT PRIMARY KEY)"), os.Mkdir(spoiled, 0o755))
+	}()
+
+	awaitCommand(t, n, 0, "", "rebuild", "--from", donor.Name)
+	must(t, <-spoilErr)
+	if record := awaitHealed(t, n, 1); clonesIn(record) != 2 || record.DonorFault != "" {
+		t.Errorf("healed with %d clones, donor fault %q", clonesIn(record), record.DonorFault)
+	}
 }
 
 // TestPrimaryDiesWhileOnlyAcknowledgingReplicaIsDonor checks that a clone holds up neither commits nor DDL, nor the
