@@ -156,15 +156,17 @@ func (c Contents) OmitRows(schema, name string) {
 	}
 }
 
-// MarkFileMissing replaces the definitions of a table and its triggers with the error that the server gives if the
-// table's file does not exist.
+// MarkFileMissing replaces the definitions of a table, its triggers and its views with the error that the server gives
+// if the table's file does not exist.
 func (c Contents) MarkFileMissing(schema, name string) {
 	const errnoFileNotFound = 1017
 	for key, definition := range c {
 		isTable := key == "table "+table{schema: schema, name: name}.String()
 		isItsTrigger := strings.HasPrefix(key, "trigger "+quote.Identifier(schema)+".") &&
 			strings.Contains(definition, " ON "+quote.Identifier(name)+" ")
-		if isTable || isItsTrigger {
+		isItsView := strings.HasPrefix(key, "view "+quote.Identifier(schema)+".") &&
+			strings.HasSuffix(definition, " from "+quote.Identifier(name))
+		if isTable || isItsTrigger || isItsView {
 			c[key] = fmt.Sprintf("error %d", errnoFileNotFound)
 		}
 	}
