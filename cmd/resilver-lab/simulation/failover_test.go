@@ -472,6 +472,19 @@ func TestStatusCountsTheLongerLeaseAfterTheDelayIsLowered(t *testing.T) {
 	})
 }
 
+// The margin at which a primary is fenced grows with the delay, and can exceed all that is left of the shorter lease.
+func TestRaisedDelayDoesNotFenceThePrimary(t *testing.T) {
+	scenario(t, failoverSetup(mysqlsim.MySQL, Managed), func(c *Cluster) {
+		db1, began := c.Node("db1"), machine.Now()
+		for _, delay := range []string{"1m", "5m", "30m"} {
+			db1.MustRun("config", "set", "policy.failover_after="+delay)
+			c.Sleep(15 * time.Second)
+			c.Expect(db1.madeWritableAt.Before(began), "db1 was fenced when the delay was raised to %s", delay)
+		}
+		c.expectPrimary(c.AwaitHealthy(), db1)
+	})
+}
+
 // A restarted voter assumes a promise of the recorded length, so the record must cover the lease that the primary has.
 func TestLoweredDelayDoesNotShortenALeaseThatStillRuns(t *testing.T) {
 	scenario(t, failoverSetup(mysqlsim.MySQL, Asynchronous), func(c *Cluster) {

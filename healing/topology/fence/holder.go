@@ -129,8 +129,9 @@ func (h *LeaseHolder) setLease(lease *LeaseConfig) {
 }
 
 // Arm saves the primary lease, so that the sidecar and the standby fence process both enforce it. If no lease was being
-// enforced, Arm first asks the other nodes to grant the lease, and returns [model.ErrNoQuorum] unless a quorum does.
-// Enforcing a lease that was never granted would fence a writable server at once.
+// enforced, or a shorter one, Arm first asks the other nodes to grant the lease, and returns [model.ErrNoQuorum] unless
+// a quorum does. Enforcing a lease that was never granted would fence a writable server at once, because the margin for
+// fencing grows with the TTL.
 func (h *LeaseHolder) Arm(ctx context.Context, lease LeaseConfig) error {
 	previous := h.ActiveLease()
 	if reflect.DeepEqual(previous, &lease) {
@@ -144,6 +145,8 @@ func (h *LeaseHolder) Arm(ctx context.Context, lease LeaseConfig) error {
 		clear(h.voterClocks)
 		h.mu.Unlock()
 		h.probe(ctx, &lease)
+	}
+	if previous == nil || lease.TTL > previous.TTL {
 		if err := h.renew(ctx, &lease, true); err != nil {
 			return err
 		}
