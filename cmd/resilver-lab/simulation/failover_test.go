@@ -251,6 +251,27 @@ func TestCandidateCatchesUpFromAnIneligibleReplica(t *testing.T) {
 	})
 }
 
+// db1 returns as a former primary, without a source. It fetches from db3 for a failover that the return of db2 aborts.
+func TestFormerPrimaryRejoinsAfterItsPromotionIsAborted(t *testing.T) {
+	onBothEngines(t, neverPromoting(failoverSetup("", Managed), "db3"), func(c *Cluster) {
+		db1, db2, db3 := c.firstThree()
+		c.IdleClients(failoverAfter) // so that db1 has no commit that the others lack
+		c.Sleep(time.Second)
+		db1.PowerCycle(2 * failoverAfter)
+		c.expectPrimary(c.AwaitNewPrimary(db1, 2*failoverAfter), db2)
+		insert := c.newInsert()
+		c.must(db2.SQL(insert))
+		c.Sleep(3 * time.Second)
+
+		db2.PowerCycle(4 * failoverAfter)
+		c.Sleep(3 * failoverAfter)
+		db1.withoutSuperReadOnly(func() { db1.KeepSession(2*failoverAfter, "BEGIN", insert) }) // its applier will wait
+		machine.After(8*time.Second, func() { c.Expect(db1.Source() == db3, "db1 does not fetch from db3") })
+		db1.MustRefuse("switch", "db1")
+		c.expectPrimary(c.AwaitHealthy(), db2)
+	})
+}
+
 // mysqld answers again while the replicas apply a backlog, but no sidecar would make it writable.
 func TestReadOnlyPrimaryWithoutSidecarIsFailedOver(t *testing.T) {
 	scenario(t, failoverSetup(mysqlsim.MySQL, Asynchronous), func(c *Cluster) {

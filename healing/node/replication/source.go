@@ -269,7 +269,7 @@ func (r *Reconciler) beginChange(ctx context.Context, p *plan, change SourceChan
 	before, primary := r.currentIntent(), r.primaryNode()
 	catchesUp := to.Asked && to.For == RoleChange
 	r.setIntent(func(i Intent) Intent {
-		i.ReceiverWasStopped = i.ReceiverWasStopped && !to.Asked || catchesUp && (i.ReceiverWasStopped || !p.operatorWantsReceiver())
+		i.ReceiverWasStopped = i.ReceiverWasStopped && !to.Asked || catchesUp && (i.ReceiverWasStopped || p.operatorStoppedReceiver())
 		i = i.withStopped(Set{Receiver: true, Applier: !to.Options.LeaveApplierStopped}, to.For, primary)
 		i.Change = change
 		return i
@@ -309,7 +309,8 @@ func (r *Reconciler) setSemiSyncForChange(ctx context.Context, p *plan) error {
 	return nil
 }
 
-// operatorWantsReceiver reports whether the receiver was not stopped on purpose.
-func (s *Situation) operatorWantsReceiver() bool {
-	return startedThreads(s.Server).union(s.Intent.Stopped).Receiver
+// operatorStoppedReceiver reports whether the receiver was stopped on purpose, and not by resilver. A server without a
+// source, such as a former primary, has no receiver to stop.
+func (s *Situation) operatorStoppedReceiver() bool {
+	return s.Server.Source() != nil && !startedThreads(s.Server).union(s.Intent.Stopped).Receiver
 }
