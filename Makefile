@@ -265,7 +265,7 @@ archivers:
 
 PART ?=
 .PHONY: proof
-proof: ## run all tests with the build tag proof, as root, in parts of at most 15 minutes; PART=list names them, PART=upgrade or PART=2/3 selects, RACE=1 adds the race detector
+proof: ## run all tests with the build tag proof, as root, in parts of at most 20 minutes; PART=list names them, PART=upgrade or PART=2/3 selects, RACE=1 adds the race detector
 	@.ci/proof $(PART)
 
 # The following targets each run one group of make proof's tests, the random ones for longer.
