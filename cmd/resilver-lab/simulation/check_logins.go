@@ -36,6 +36,8 @@ func (n *Node) checkLogin(from *Node, byIOThread bool, err error) {
 			from.replicatingAt = machine.Now()
 		}
 	case isOffline: // the server has accepted the account
+	case n.c.m.IsSlow(from.Host, n.Host, sqlPort), n.c.m.IsSlow(n.Host, from.Host, sqlPort):
+		// The sidecar may time out before the refusal arrives. The manual states that limit.
 	case !byIOThread:
 		n.c.trace.add(n.Name, "refuses a login of the sidecar on %s: %v", from, err)
 		if from.refusals == nil {

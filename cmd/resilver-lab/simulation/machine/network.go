@@ -63,6 +63,12 @@ func (m *Machine) Slow(from, to *Host, port uint16, delay, d time.Duration) {
 	l.delay, l.slowPort, l.slowUntil = delay, port, Now().Add(d)
 }
 
+// IsSlow reports whether a packet of the service on this port may arrive late now, because of [Machine.Slow].
+func (m *Machine) IsSlow(from, to *Host, port uint16) bool {
+	l := m.link(from, to)
+	return Now().Before(l.slowUntil.Add(l.delay)) && (l.slowPort == 0 || l.slowPort == port)
+}
+
 // reaches reports whether a packet of the service on this port would arrive now.
 func (m *Machine) reaches(from, to *Host, port uint16) bool {
 	if from == to {
