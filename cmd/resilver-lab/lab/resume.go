@@ -54,7 +54,7 @@ func (c *Cluster) RepairReplica(ctx context.Context, n *Node) error {
 	skip := skipNone
 	for {
 		err := inj.reattach(ctx, skip)
-		if isThreadRunning(err) { // a sidecar that was reconnecting the I/O thread has started it after our STOP REPLICA
+		if isThreadRunning(err) { // a sidecar that reconnects the I/O thread can start it just after the STOP REPLICA
 			err = inj.reattach(ctx, skip)
 		}
 		if err != nil {

@@ -85,7 +85,7 @@ func (h *primaryHistory) oldGTIDsAtFailure(record *state.PrimaryRecord, view sta
 
 	if impairment := view.ImpairmentOf(record.Node); impairment.ID != "" {
 		impairedAt, _ := estimateImpairmentTimes(impairment, h.changedAt(uuid))
-		// The oldest GTIDs on record may be of any age, so an impairment does not excuse them.
+		// The primary had the GTIDs of the first sample for an unknown time before it, so they still count as old.
 		if oldestAged := h.oldestGTIDs(uuid).at.Add(staleAfter); impairedAt.Before(oldestAged) {
 			impairedAt = oldestAged
 		}
