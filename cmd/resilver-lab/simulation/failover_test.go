@@ -429,6 +429,17 @@ func TestFencedWhileTheLeaseChanges(t *testing.T) {
 		isolated()
 		expectRecovery(c)
 	})
+	subScenario(t, "acquired by a sidecar that dies", setup, func(c *Cluster) {
+		db1 := c.Node("db1")
+		killed := func() {}
+		armed := db1.AtStep("replaces fence.json", func(*Step) {
+			killed = db1.AtStep("", func(*Step) { db1.KillSidecar(outage); db1.Isolate(outage) })
+		})
+		_, _ = db1.Resilver("config", "set", "policy.failover=auto") // the sidecar dies before it answers
+		armed()
+		killed()
+		expectRecovery(c)
+	})
 	subScenario(t, "released", setup, func(c *Cluster) {
 		db1 := c.Node("db1")
 		db1.MustRun("config", "set", "policy.failover=auto")

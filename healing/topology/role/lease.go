@@ -118,12 +118,8 @@ func (r *Reconciler) serverHasFailed(ctx context.Context) bool {
 func (r *Reconciler) recordLease(ctx context.Context, record *state.PrimaryRecord, lease *state.PrimaryLease) error {
 	next := *record
 	next.Lease = lease
-	if lease == nil || record.Lease == nil {
-		// A lease that is being removed, or that Raft fails to record, can still fence the server. Save it, so that the
-		// server is then made writable again.
-		saved := r.saved
-		saved.ReleasedLease = cmp.Or(record.Lease, lease, saved.ReleasedLease)
-		r.save(saved)
+	if lease == nil && record.Lease != nil {
+		r.saveUnrecordedLease(record.Lease)
 	}
 	r.opts.VirtualIP.Sync() // the virtual IP must have a limited lifetime before a failover becomes possible
 	if err := r.propose(ctx, record, next); err != nil {
@@ -148,6 +144,14 @@ func (r *Reconciler) recordLease(ctx context.Context, record *state.PrimaryRecor
 		r.startAsConfigured()
 	}
 	return nil
+}
+
+// saveUnrecordedLease saves a lease that can fence the server although the primary record lacks it, so that the server
+// is then made writable again. Call it before the lease is enforced, or leaves the record.
+func (r *Reconciler) saveUnrecordedLease(lease *state.PrimaryLease) {
+	saved := r.saved
+	saved.ReleasedLease = lease
+	r.save(saved)
 }
 
 // desiredLease returns the lease that should be recorded now. If that is nil although the policy asks for automatic
@@ -298,6 +302,9 @@ func (r *Reconciler) armLease(
 	err = r.opts.ServiceManager.HoldForRole()
 	startsReadOnly := err == nil
 	if startsReadOnly {
+		if record.Lease == nil {
+			r.saveUnrecordedLease(lease)
+		}
 		err = r.opts.LeaseHolder.Arm(ctx, config)
 	}
 	if err == nil || errors.Is(err, model.ErrNoQuorum) {

@@ -28,7 +28,7 @@ type PersistentState struct {
 	// MayRunEvents is set at a promotion, or when this node stops being the primary, until its scheduled events are disabled.
 	MayRunEvents bool `json:"may_run_events,omitempty"`
 
-	// ReleasedLease is a lease that this primary has given up, or failed to record. It is kept until the server is seen
+	// ReleasedLease is a lease that this primary has given up, or not recorded yet. It is kept until the server is seen
 	// writable, so that a fenced or restarted server is still made writable, with the lease's settings.
 	ReleasedLease *state.PrimaryLease `json:"leased,omitempty"`
 	// HandoverEpoch is the epoch at which this node, as a restarted primary, last proposed a successor.

@@ -285,10 +285,7 @@ func (s *stepDown) fence(ctx context.Context) error {
 		if err := s.requireReadOnlyStart(ctx); err != nil {
 			return err
 		}
-		// A saved ReleasedLease tells a later reconcile to make the server writable again if no replica is promoted.
-		saved := s.saved
-		saved.ReleasedLease = s.lease
-		s.save(saved)
+		s.saveUnrecordedLease(s.lease) // in case no replica is promoted
 	}
 
 	var binlogEnd string
