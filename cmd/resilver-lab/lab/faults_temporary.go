@@ -2,6 +2,7 @@ package lab
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 )
@@ -24,8 +25,22 @@ func (c *Cluster) InjectTemporaryFault(ctx context.Context, n *Node, fault strin
 		return nil, err
 	}
 
-	return func(ctx context.Context) error { return inj.removeCause(ctx, fault, healthyStatus) }, nil
+	return func(ctx context.Context) error {
+		err := inj.removeCause(ctx, fault, healthyStatus)
+		if inj.engine.name == MariaDB && hasErrno(err, errnoMasterInfo) {
+			// A crash has damaged the replication metadata. After a STOP REPLICA, resilver leaves that to the operator.
+			// err is still returned, because the cause may not have been removed yet.
+			return errors.Join(err, onReplica(resetMetadataByTheManual)(ctx, inj))
+		}
+		return err
+	}, nil
 }
+
+const (
+	errnoMasterInfo = 1201
+	// resetMetadataByTheManual is from "Replication metadata after a crash" in docs/errors.md.
+	resetMetadataByTheManual = "RESET SLAVE; CHANGE MASTER TO MASTER_USE_GTID=slave_pos; START SLAVE"
+)
 
 // primaryCleanups has, by fault name, the SQL that removes from the primary what would prevent any clone: a MyISAM
 // table, or an incident event in the current binary log.

@@ -10,8 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/go-sql-driver/mysql"
-
 	"resilver/watchdog/series/seriestest"
 )
 
@@ -70,8 +68,7 @@ func (c *Cluster) RepairReplica(ctx context.Context, n *Node) error {
 // isThreadRunning reports whether the server has refused a statement because a replication thread runs.
 func isThreadRunning(err error) bool {
 	const mustStopOnMariaDB, mustStopOnMySQL = 1198, 3081
-	refusal, ok := errors.AsType[*mysql.MySQLError](err)
-	return ok && (refusal.Number == mustStopOnMariaDB || refusal.Number == mustStopOnMySQL)
+	return hasErrno(err, mustStopOnMariaDB, mustStopOnMySQL)
 }
 
 // restoreBinaryLogs puts back the intact copies of the primary's binary logs that a fault has damaged or deleted.

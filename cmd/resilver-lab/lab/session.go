@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -176,4 +177,10 @@ func wrapSQLError(statement string, err error) error {
 	}
 	words := strings.Fields(statement)
 	return fmt.Errorf("%s: %w", strings.Join(words[:min(4, len(words))], " "), err)
+}
+
+// hasErrno reports whether err is a server's error with one of these numbers.
+func hasErrno(err error, numbers ...uint16) bool {
+	refusal, ok := errors.AsType[*mysql.MySQLError](err)
+	return ok && slices.Contains(numbers, refusal.Number)
 }
