@@ -23,6 +23,7 @@ func (s *Sidecar) newArchiver() *archiver.Archiver {
 		Update:    s.raft.UpdateBackups,
 		Logger:    s.opts.Logger,
 
+		ReadBarrier:     s.raft.ReadBarrier,
 		EncryptingPeers: s.keeper.EncryptingPeers,
 	})
 }

@@ -40,6 +40,8 @@ type Options struct {
 	State     func() model.ConsensusState
 	Update    func(context.Context, model.BackupUpdate) error
 	Logger    *slog.Logger
+	// ReadBarrier returns nil once State has the primary record that a quorum has.
+	ReadBarrier func(context.Context) error
 	// EncryptingPeers returns the other nodes that have backup.age.recipients.
 	EncryptingPeers func() []string
 	// Evidence returns what the cluster knows against its backups.

@@ -62,6 +62,28 @@ func TestInvariant21NeverArchivesWhatLosslessFailoverDiscards(t *testing.T) {
 	})
 }
 
+// A host that was suspended during a failover resumes as a writable primary, and finds its successor's segments.
+func TestInvariant21ResumedFormerPrimaryStartsNoTimeline(t *testing.T) {
+	for name, isolated := range map[string]bool{"connected": false, "isolated": true} {
+		t.Run(name, func(t *testing.T) {
+			onEngines(t, func(_ *testing.T, c *testCluster, db1, db2, db3 *testNode) {
+				acknowledged := db1.commit(db2, db3)
+				c.run(time.Minute)
+				db1.commit()
+
+				db1.down, db1.staleRecord, db1.isolated = true, c.raft.Primary, isolated
+				c.promote(db2)
+				next := db2.commit(db3)
+				c.run(time.Minute)
+
+				db1.down = false
+				c.run(10 * time.Minute)
+				c.requireArchive(1, acknowledged, next)
+			})
+		})
+	}
+}
+
 func TestWaitsForAsManyReplicasAsCommitsDo(t *testing.T) {
 	onEngines(t, func(_ *testing.T, c *testCluster, db1, db2, db3 *testNode) {
 		c.raft.Primary.SemiSync.WaitFor = 2

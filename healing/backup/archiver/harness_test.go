@@ -52,6 +52,9 @@ type testNode struct {
 	readOnly bool
 	keyStore string
 
+	staleRecord *state.PrimaryRecord // what its sidecar still takes for the primary record
+	isolated    bool                 // its sidecar reaches no quorum, but has not noticed
+
 	startedAt       time.Time
 	skipsReplicated bool // log_replica_updates is off
 	unlogged        gtidset.Set
@@ -108,9 +111,25 @@ func (n *testNode) restartSidecar() {
 		PeerState: func(ctx context.Context, name string) (model.PeerState, error) {
 			return model.PeerState{Observation: n.nodes[slices.Index(n.raft.Members, name)].Observe(ctx)}, nil
 		},
-		State:    func() model.ConsensusState { return n.raft },
+		State: func() model.ConsensusState {
+			cluster := n.raft
+			if n.staleRecord != nil {
+				cluster.Primary = n.staleRecord
+			}
+			return cluster
+		},
+		ReadBarrier: func(context.Context) error {
+			if n.isolated {
+				return model.ErrNoQuorum
+			}
+			n.staleRecord = nil
+			return nil
+		},
 		Evidence: func() model.BackupEvidence { return model.BackupEvidenceOf(n.raft, state.View{}) },
 		Update: func(_ context.Context, update model.BackupUpdate) error {
+			if update.Archive != nil && n.raft.Primary.Node != n.name {
+				return errors.New("only the primary reports on the binary log archive")
+			}
 			n.raft.Backups = n.raft.Backups.WithUpdate(n.name, update, time.Now())
 			return nil
 		},

@@ -276,6 +276,9 @@ func (r *round) startTimeline(ctx context.Context, end timelineEnd) error {
 	if len(samples) == 0 || end.isGap && !r.self.Writable() {
 		return fmt.Errorf("%s; a new timeline begins once the primary is writable. Fix: see `resilver status`", end.reason)
 	}
+	if err := r.confirmPrimary(ctx); err != nil {
+		return fmt.Errorf("%s; a new timeline begins once a quorum confirms the primary: %w. Fix: see `resilver status`", end.reason, err)
+	}
 
 	newest := samples[len(samples)-1]
 	info := backup.TimelineInfo{
@@ -307,6 +310,20 @@ func (r *round) startTimeline(ctx context.Context, end timelineEnd) error {
 	}
 	r.timeline, r.window = timeline, backup.Window{}
 	r.adoptTimeline()
+	return nil
+}
+
+// confirmPrimary fails unless a quorum confirms that this node has been the primary since the round began. A host that
+// resumes after a failover still has the old primary record, and lacks what its successor has archived.
+func (r *round) confirmPrimary(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
+	defer cancel()
+	if err := r.opts.ReadBarrier(ctx); err != nil {
+		return err
+	}
+	if current := r.opts.State(); !r.isPrimary(current) || !current.Primary.Since.Equal(r.cluster.Primary.Since.Time) {
+		return errors.New("the primary has changed")
+	}
 	return nil
 }
 
