@@ -277,7 +277,7 @@ func (r *round) startTimeline(ctx context.Context, end timelineEnd) error {
 		return fmt.Errorf("%s; a new timeline begins once the primary is writable. Fix: see `resilver status`", end.reason)
 	}
 	if err := r.confirmPrimary(ctx); err != nil {
-		return fmt.Errorf("%s; a new timeline begins once a quorum confirms the primary: %w. Fix: see `resilver status`", end.reason, err)
+		return err
 	}
 
 	newest := samples[len(samples)-1]
@@ -319,10 +319,11 @@ func (r *round) confirmPrimary(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	if err := r.opts.ReadBarrier(ctx); err != nil {
-		return err
+		return fmt.Errorf("a new timeline needs a quorum to confirm that %s is still the primary: %w. "+
+			"Fix: start the unreachable sidecars (see `resilver status`)", r.opts.Node, err)
 	}
 	if current := r.opts.State(); !r.isPrimary(current) || !current.Primary.Since.Equal(r.cluster.Primary.Since.Time) {
-		return errors.New("the primary has changed")
+		return fmt.Errorf("%s begins no new timeline, because the primary has changed. The current primary continues the archive", r.opts.Node)
 	}
 	return nil
 }
